@@ -16,7 +16,7 @@
 use host::settings::Text;
 use seed::fault::{Control, Damage, Fault};
 
-use crate::{Selected, Shown, each, of};
+use crate::{SelectedHosts, Shown, of_prefix, per_target};
 
 host::settings! {
     /// Whether the end of a file can be corrupted.
@@ -40,13 +40,13 @@ pub const ABOUT: &str = "Corrupts durable data in `places` sectors of the host's
      visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
-    damaged(p, false)
+    damage_sectors(p, false)
 }
 
 /// Returns a fault that permanently corrupts sectors or, if `unreadable`, makes reads of them fail.
-pub fn damaged(p: Params, unreadable: bool) -> impl Fault {
-    let told = format!(", {} places{}", p.places, of(&p.under));
-    let how = Damage { unreadable, spares_end: p.end == End::Spared, shows: p.shows.when() };
-    let hit = move |c: &mut Control<'_>, host| c.damage(host, &p.under.0, p.places, how) > 0;
-    each(Selected, told, hit, |_, _| {})
+pub fn damage_sectors(p: Params, unreadable: bool) -> impl Fault {
+    let detail = format!(", {} places{}", p.places, of_prefix(&p.under));
+    let damage = Damage { unreadable, spares_end: p.end == End::Spared, shows: p.shows.when() };
+    let inject = move |c: &mut Control<'_>, host| c.damage(host, &p.under.0, p.places, damage) > 0;
+    per_target(SelectedHosts, detail, inject, |_, _| {})
 }

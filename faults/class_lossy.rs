@@ -14,7 +14,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `class_lossy`.
@@ -32,7 +32,8 @@ pub const ABOUT: &str = "Drops messages of one class between the selected hosts 
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();
-    let told = format!(", {} of `{}` lost", show_ratio(p.share), p.class.0);
-    let hit = move |c: &mut Control<'_>, (a, b)| c.drop_class(a, b, &p.class.0, p.share);
-    each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("class_lossy")
+    let detail = format!(", {} of `{}` lost", show_ratio(p.share), p.class.0);
+    let inject = move |c: &mut Control<'_>, (a, b)| c.drop_class(a, b, &p.class.0, p.share);
+    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+        .with_end_event("class_lossy")
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::unit::{nanos, show};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `clock_coarse`.
@@ -29,8 +29,13 @@ pub const ABOUT: &str = "Rounds the host's clocks down to multiples of `step` fo
      those multiples.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", steps of {}", show(p.step));
+    let detail = format!(", steps of {}", show(p.step));
     let step = nanos(p.step);
-    each(Selected, told, move |c, h| c.coarsen_clock(h, step), |c, h| c.uncoarsen_clock(h))
-        .over("clock_coarse")
+    per_target(
+        SelectedHosts,
+        detail,
+        move |c, h| c.coarsen_clock(h, step),
+        |c, h| c.uncoarsen_clock(h),
+    )
+    .with_end_event("clock_coarse")
 }

@@ -12,7 +12,7 @@
 use host::unit::{Ratio, show_ratio};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// Whether a clock runs fast or slow.
@@ -30,9 +30,9 @@ host::settings! {
 pub const ABOUT: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} {}", show_ratio(p.by), p.direction.word());
+    let detail = format!(", {} {}", show_ratio(p.by), p.direction.word());
     let ppm = i64::from(p.by.0);
     let ppm = if p.direction == Pace::Slow { -ppm } else { ppm };
-    each(Selected, told, move |c, h| c.drift_clock(h, ppm), |c, h| c.undrift_clock(h))
-        .over("clock_drift")
+    per_target(SelectedHosts, detail, move |c, h| c.drift_clock(h, ppm), |c, h| c.undrift_clock(h))
+        .with_end_event("clock_drift")
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use host::unit::{nanos, show};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The direction of a clock step.
@@ -32,9 +32,9 @@ pub const ABOUT: &str = "The host's wall clock jumps by `by`, and jumps back aft
      unaffected.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} {}", show(p.by), p.direction.word());
+    let detail = format!(", {} {}", show(p.by), p.direction.word());
     let ns = i64::try_from(nanos(p.by)).unwrap_or(i64::MAX);
     let ns = if p.direction == Way::Backwards { -ns } else { ns };
-    each(Selected, told, move |c, h| c.step_clock(h, ns), |c, h| c.unstep_clock(h))
-        .over("clock_step")
+    per_target(SelectedHosts, detail, move |c, h| c.step_clock(h, ns), |c, h| c.unstep_clock(h))
+        .with_end_event("clock_step")
 }

@@ -13,7 +13,7 @@
 
 use seed::fault::{Control, Fault};
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// Whether the process runs while the clocks are stopped.
@@ -31,18 +31,18 @@ pub const ABOUT: &str = "Stops the host's clocks for `lasts`, and by default its
 
 pub fn make(p: Params) -> impl Fault {
     let stops = p.process == Process::Stops;
-    let told = if stops { " with its process" } else { " while its process runs" };
+    let detail = if stops { " with its process" } else { " while its process runs" };
     let stop = move |c: &mut Control<'_>, host| {
         c.stop_clock(host);
         if stops {
             c.pause(host);
         }
     };
-    let go_on = move |c: &mut Control<'_>, host| {
+    let resume = move |c: &mut Control<'_>, host| {
         c.unstop_clock(host);
         if stops {
             c.resume(host);
         }
     };
-    each(Selected, told, stop, go_on).over("clock_suspended")
+    per_target(SelectedHosts, detail, stop, resume).with_end_event("clock_suspended")
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::{Direction, Others, Place, Sides};
+use crate::{Direction, Others, Sides, Targets};
 
 host::settings! {
     /// The parameters of `connection_reset`.
@@ -51,12 +51,12 @@ impl Params {
 impl Fault for Params {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
-        let again = match self.every {
+        let interval = match self.every {
             Duration::ZERO => String::new(),
             every => format!(" every {}", show(every)),
         };
         let share = show_ratio(self.share);
-        format!("{}, {share} of the connections{again}", self.sides().show(control, hosts))
+        format!("{}, {share} of the connections{interval}", self.sides().describe(control, hosts))
     }
 
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `cpu_steal`.
@@ -32,7 +32,7 @@ pub const ABOUT: &str = "Steals a fraction of the host's CPU time, in quanta, fo
      clocks, disk and links are unaffected.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} in quanta of {}", show_ratio(p.share), show(p.quantum));
+    let detail = format!(", {} in quanta of {}", show_ratio(p.share), show(p.quantum));
     let steal = move |c: &mut Control<'_>, host| c.steal_cores(host, p.share, nanos(p.quantum));
-    each(Selected, told, steal, |c, h| c.return_cores(h)).over("cpu_steal")
+    per_target(SelectedHosts, detail, steal, |c, h| c.return_cores(h)).with_end_event("cpu_steal")
 }

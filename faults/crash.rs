@@ -10,10 +10,10 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 pub const ABOUT: &str = "Kills the process and restarts it after `lasts`. The page cache survives.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    each(Selected, "", |c, h| c.crash(h), |c, h| c.boot(h))
+    per_target(SelectedHosts, "", |c, h| c.crash(h), |c, h| c.boot(h))
 }

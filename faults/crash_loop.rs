@@ -48,12 +48,12 @@ impl Fault for Params {
     /// it.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
-        let turn = number / count;
+        let step = number / count;
         let host = hosts[(number % count) as usize];
-        let after = if turn % 2 == 1 {
+        let after = if step % 2 == 1 {
             control.boot(host);
-            let most = nanos(self.up);
-            control.rng().between(most / 2, most)
+            let max = nanos(self.up);
+            control.rng().between(max / 2, max)
         } else {
             control.crash(host);
             nanos(self.down)

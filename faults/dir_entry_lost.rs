@@ -12,9 +12,9 @@
 //! Not modelled: directory operations lost out of order. Source: ALICE (Pillai et al., OSDI 2014).
 
 use host::settings::Text;
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::troubled;
+use crate::io_fault;
 
 host::settings! {
     /// The directory operations that can be lost.
@@ -32,6 +32,6 @@ pub const ABOUT: &str = "The next power loss undoes the host's latest file creat
 
 pub fn make(p: Params) -> impl Fault {
     let synced = p.reach == Reach::Synced;
-    let told = if synced { ", synced names too" } else { "" };
-    troubled("dir_entry_lost", told, &Text::default(), Trouble::NamesLost { synced })
+    let detail = if synced { ", synced names too" } else { "" };
+    io_fault("dir_entry_lost", detail, &Text::default(), IoFaultKind::NamesLost { synced })
 }

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::troubled;
+use crate::io_fault;
 
 host::settings! {
     /// The parameters of `disk_fail_slow`.
@@ -40,5 +40,10 @@ pub fn make(p: Params) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));
     let slow_ns = nanos(p.episode);
     let well_ns = nanos(p.calm);
-    troubled("disk_fail_slow", "", &Text::default(), Trouble::Episodes { factor, slow_ns, well_ns })
+    io_fault(
+        "disk_fail_slow",
+        "",
+        &Text::default(),
+        IoFaultKind::Episodes { factor, slow_ns, well_ns },
+    )
 }

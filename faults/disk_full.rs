@@ -11,7 +11,7 @@
 use host::unit::{Size, show_size};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `disk_full`.
@@ -25,7 +25,7 @@ pub const ABOUT: &str = "Limits the free space on the host's disk to `leaves` fo
      fail and write nothing. Removing files frees space.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} left", show_size(p.leaves));
-    each(Selected, told, move |c, h| c.fill_disk(h, p.leaves), |c, h| c.unfill_disk(h))
-        .over("disk_full")
+    let detail = format!(", {} left", show_size(p.leaves));
+    per_target(SelectedHosts, detail, move |c, h| c.fill_disk(h, p.leaves), |c, h| c.unfill_disk(h))
+        .with_end_event("disk_full")
 }

@@ -12,11 +12,12 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 pub const ABOUT: &str = "After `lasts`, the host loses power and restarts with its disk as it was when the fault \
      started.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    each(Selected, "", |c, h| c.copy_disk(h), |c, h| c.restore_disk(h)).over("disk_restored")
+    per_target(SelectedHosts, "", |c, h| c.copy_disk(h), |c, h| c.restore_disk(h))
+        .with_end_event("disk_restored")
 }

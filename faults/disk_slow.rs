@@ -10,7 +10,7 @@
 
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `disk_slow`.
@@ -23,7 +23,7 @@ host::settings! {
 pub const ABOUT: &str = "The host's device is `factor` times slower for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} times slower", p.factor);
-    each(Selected, told, move |c, h| c.slow_disk(h, p.factor), |c, h| c.unslow_disk(h))
-        .over("disk_slow")
+    let detail = format!(", {} times slower", p.factor);
+    per_target(SelectedHosts, detail, move |c, h| c.slow_disk(h, p.factor), |c, h| c.unslow_disk(h))
+        .with_end_event("disk_slow")
 }

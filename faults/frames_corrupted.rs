@@ -12,7 +12,7 @@
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `frames_corrupted`.
@@ -30,7 +30,8 @@ pub const ABOUT: &str = "Corrupts a fraction of the messages between the selecte
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();
-    let told = format!(", {} damaged", show_ratio(p.share));
-    let hit = move |c: &mut Control<'_>, (a, b)| c.damage_frames(a, b, p.share, p.caught);
-    each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("frames_corrupted")
+    let detail = format!(", {} damaged", show_ratio(p.share));
+    let inject = move |c: &mut Control<'_>, (a, b)| c.damage_frames(a, b, p.share, p.caught);
+    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+        .with_end_event("frames_corrupted")
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `frames_duplicated`.
@@ -33,7 +33,9 @@ pub const ABOUT: &str = "Duplicates a fraction of the datagrams, and of the newl
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();
-    let told = format!(", {} twice", show_ratio(p.share));
-    let hit = move |c: &mut Control<'_>, (a, b)| c.duplicate_frames(a, b, p.share, nanos(p.within));
-    each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("frames_duplicated")
+    let detail = format!(", {} twice", show_ratio(p.share));
+    let inject =
+        move |c: &mut Control<'_>, (a, b)| c.duplicate_frames(a, b, p.share, nanos(p.within));
+    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+        .with_end_event("frames_duplicated")
 }

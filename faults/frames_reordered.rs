@@ -14,7 +14,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `frames_reordered`.
@@ -30,7 +30,8 @@ pub const ABOUT: &str = "Delays a fraction of the datagrams, and of whole connec
      and the others for `lasts`, so that later ones overtake them.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} up to {} late", show_ratio(p.share), show(p.by));
-    let hit = move |c: &mut Control<'_>, (a, b)| c.delay_frames(a, b, p.share, nanos(p.by));
-    each(p.sides(), told, hit, |c, (a, b)| c.spare_frames(a, b)).over("frames_reordered")
+    let detail = format!(", {} up to {} late", show_ratio(p.share), show(p.by));
+    let inject = move |c: &mut Control<'_>, (a, b)| c.delay_frames(a, b, p.share, nanos(p.by));
+    per_target(p.sides(), detail, inject, |c, (a, b)| c.spare_frames(a, b))
+        .with_end_event("frames_reordered")
 }

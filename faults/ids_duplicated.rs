@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show};
 use seed::fault::Fault;
-use seed::workload::Urge;
+use seed::workload::RetryHint;
 
-use crate::retry_storm::Urged;
+use crate::retry_storm::ClientFault;
 
 host::settings! {
     /// Which node gets the copy.
@@ -40,11 +40,11 @@ pub const ABOUT: &str = "For `lasts`, a random fraction of the clients sends eve
 pub fn make(p: Params) -> impl Fault {
     let elsewhere = p.to == To::Other;
     let to = if elsewhere { "to another node" } else { "to the same node" };
-    let told = format!(", {to} after {}", show(p.after));
-    Urged {
+    let detail = format!(", {to} after {}", show(p.after));
+    ClientFault {
         share: p.share,
-        urge: Urge::Repeat { after: p.after, elsewhere },
-        told,
-        word: "ids_duplicated",
+        hint: RetryHint::Repeat { after: p.after, elsewhere },
+        detail,
+        kind: "ids_duplicated",
     }
 }

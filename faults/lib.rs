@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use seed::fault::{Control, Fault, Shows, Trouble};
+use seed::fault::{Control, DamageVisibility, Fault, IoFaultKind};
 use seed::plan::Between;
-use seed::registry::{Word, fault};
+use seed::registry::{Definition, fault};
 
 /// Declares and registers the fault modules. Each has a description (`ABOUT`) and a constructor
 /// (`make`). `cargo fmt` only finds modules inside a macro with this name and shape.
@@ -22,7 +22,7 @@ macro_rules! cfg_if {
         $(mod $word;)*
 
         /// Returns the registry entries of all built-in faults.
-        pub fn words() -> Vec<Word<Arc<dyn Fault>>> {
+        pub fn words() -> Vec<Definition<Arc<dyn Fault>>> {
             vec![$(fault(stringify!($word), $word::ABOUT, $word::make)),*]
         }
     };
@@ -84,121 +84,124 @@ cfg_if! {
 }
 
 /// The targets of a fault: hosts, or directed links (from, to).
-trait Place: Send + Sync + 'static {
-    type At: Copy;
+trait Targets: Send + Sync + 'static {
+    type Target: Copy;
 
     /// Returns the targets for the `selected` hosts. The result is the same at the fault's start
     /// and end.
-    fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<Self::At>;
+    fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<Self::Target>;
 
     /// Describes the targets for the timeline.
-    fn show(&self, control: &Control<'_>, selected: &[usize]) -> String;
+    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String;
 }
 
 /// Targets the selected hosts themselves.
-struct Selected;
+struct SelectedHosts;
 
-impl Place for Selected {
-    type At = usize;
+impl Targets for SelectedHosts {
+    type Target = usize;
 
     fn all(&self, _: &Control<'_>, selected: &[usize]) -> Vec<usize> {
         selected.to_vec()
     }
 
-    fn show(&self, control: &Control<'_>, selected: &[usize]) -> String {
+    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String {
         names(control, selected)
     }
 }
 
 /// The result of injecting a fault on one target: `()` if it always applies, or a `bool` that is
 /// false if the target was skipped.
-trait Hits {
-    fn hits(self) -> bool;
+trait InjectResult {
+    fn was_injected(self) -> bool;
 }
 
-impl Hits for () {
-    fn hits(self) -> bool {
+impl InjectResult for () {
+    fn was_injected(self) -> bool {
         true
     }
 }
 
-impl Hits for bool {
-    fn hits(self) -> bool {
+impl InjectResult for bool {
+    fn was_injected(self) -> bool {
         self
     }
 }
 
-type Act<At, R> = Box<dyn Fn(&mut Control<'_>, At) -> R + Send + Sync>;
+type Action<At, R> = Box<dyn Fn(&mut Control<'_>, At) -> R + Send + Sync>;
 
 /// A fault that applies the same action to each target and undoes it at the end. Most faults are of
 /// this type.
-struct Each<P: Place> {
-    place: P,
+struct PerTarget<P: Targets> {
+    targets: P,
     /// The text that follows the targets in the timeline.
-    told: String,
-    hit: Act<P::At, bool>,
-    undo: Act<P::At, ()>,
+    detail: String,
+    inject: Action<P::Target, bool>,
+    undo: Action<P::Target, ()>,
     /// The fault kind for the `fault_over` event. Set if no other event shows that the fault has
     /// ended.
-    over: Option<&'static str>,
+    end_event_kind: Option<&'static str>,
 }
 
-fn each<P: Place, R: Hits>(
-    place: P,
-    told: impl Into<String>,
-    hit: impl Fn(&mut Control<'_>, P::At) -> R + Send + Sync + 'static,
-    undo: impl Fn(&mut Control<'_>, P::At) + Send + Sync + 'static,
-) -> Each<P> {
-    let hit = Box::new(move |control: &mut Control<'_>, at| hit(control, at).hits());
-    Each { place, told: told.into(), hit, undo: Box::new(undo), over: None }
+fn per_target<P: Targets, R: InjectResult>(
+    targets: P,
+    detail: impl Into<String>,
+    inject: impl Fn(&mut Control<'_>, P::Target) -> R + Send + Sync + 'static,
+    undo: impl Fn(&mut Control<'_>, P::Target) + Send + Sync + 'static,
+) -> PerTarget<P> {
+    let inject = Box::new(move |control: &mut Control<'_>, at| inject(control, at).was_injected());
+    PerTarget { targets, detail: detail.into(), inject, undo: Box::new(undo), end_event_kind: None }
 }
 
 /// Returns a fault that partitions all target links and heals them at the end.
-fn cut(place: impl Place<At = (usize, usize)>) -> impl Fault {
-    each(place, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
+fn partition_links(targets: impl Targets<Target = (usize, usize)>) -> impl Fault {
+    per_target(targets, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
 }
 
 /// Returns an I/O fault on the selected hosts' files whose names start with `under`.
-fn troubled(
-    word: &'static str,
-    told: impl Into<String>,
+fn io_fault(
+    kind: &'static str,
+    detail: impl Into<String>,
     under: &Text,
-    trouble: Trouble,
-) -> Each<Selected> {
+    trouble: IoFaultKind,
+) -> PerTarget<SelectedHosts> {
     let under = under.0.clone();
-    each(Selected, told, move |c, h| c.io(h, &under, trouble), |c, h| c.no_io(h)).over(word)
+    per_target(SelectedHosts, detail, move |c, h| c.io(h, &under, trouble), |c, h| c.no_io(h))
+        .with_end_event(kind)
 }
 
-impl<P: Place> Each<P> {
-    fn over(self, word: &'static str) -> Each<P> {
-        Each { over: Some(word), ..self }
+impl<P: Targets> PerTarget<P> {
+    fn with_end_event(self, kind: &'static str) -> PerTarget<P> {
+        PerTarget { end_event_kind: Some(kind), ..self }
     }
 }
 
-impl<P: Place> Fault for Each<P> {
+impl<P: Targets> Fault for PerTarget<P> {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
-        let places = self.place.all(control, hosts);
-        let hit: Vec<bool> = places.into_iter().map(|at| (self.hit)(control, at)).collect();
-        if hit.iter().all(|hit| *hit) {
-            return self.place.show(control, hosts) + &self.told;
+        let targets = self.targets.all(control, hosts);
+        let injected: Vec<bool> =
+            targets.into_iter().map(|at| (self.inject)(control, at)).collect();
+        if injected.iter().all(|injected| *injected) {
+            return self.targets.describe(control, hosts) + &self.detail;
         }
         // Only hosts can be skipped, never links, so the results line up with `hosts`.
-        let those = |which: bool| {
-            let those = hosts.iter().zip(&hit).filter(|(_, hit)| **hit == which);
-            names(control, &those.map(|(host, _)| *host).collect::<Vec<_>>())
+        let host_names = |was_injected: bool| {
+            let host_names =
+                hosts.iter().zip(&injected).filter(|(_, injected)| **injected == was_injected);
+            names(control, &host_names.map(|(host, _)| *host).collect::<Vec<_>>())
         };
-        match hit.contains(&true) {
-            true => format!("{}{}; spares {}", those(true), self.told, those(false)),
-            false => format!("spares {}", those(false)),
+        match injected.contains(&true) {
+            true => format!("{}{}; spares {}", host_names(true), self.detail, host_names(false)),
+            false => format!("spares {}", host_names(false)),
         }
     }
 
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
-        for at in self.place.all(control, hosts) {
+        for at in self.targets.all(control, hosts) {
             (self.undo)(control, at);
         }
-        if let Some(word) = self.over {
-            control.over(word, hosts);
+        if let Some(kind) = self.end_event_kind {
+            control.over(kind, hosts);
         }
     }
 }
@@ -225,22 +228,22 @@ host::settings! {
 }
 
 impl Shown {
-    fn when(self) -> Shows {
+    fn when(self) -> DamageVisibility {
         match self {
-            Shown::Now => Shows::Now,
-            Shown::Restart => Shows::Restart,
-            Shown::PowerLoss => Shows::PowerLoss,
+            Shown::Now => DamageVisibility::Now,
+            Shown::Restart => DamageVisibility::Restart,
+            Shown::PowerLoss => DamageVisibility::PowerLoss,
         }
     }
 }
 
 /// Returns a suffix such as ` of wal/`, or an empty string if all files are affected.
-fn of(under: &Text) -> String {
+fn of_prefix(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" of {}", under.0) }
 }
 
 /// Returns a suffix such as ` to wal/`, or an empty string if all files are affected.
-fn to(under: &Text) -> String {
+fn to_prefix(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" to {}", under.0) }
 }
 
@@ -311,7 +314,7 @@ impl Sides {
 
     /// Describes the sides for the timeline, joined by the separator for the direction: both, out
     /// or in.
-    fn told(
+    fn describe_with(
         &self,
         control: &Control<'_>,
         selected: &[usize],
@@ -326,24 +329,24 @@ impl Sides {
             true => vec![names(control, selected), others.to_string()],
             false => self.between.groups(selected).iter().map(|g| names(control, g)).collect(),
         };
-        let way = match self.direction {
+        let separator = match self.direction {
             Direction::Both => both,
             Direction::Out => out,
             Direction::In => into,
         };
-        sides.join(&format!(" {way} "))
+        sides.join(&format!(" {separator} "))
     }
 }
 
-impl Place for Sides {
-    type At = (usize, usize);
+impl Targets for Sides {
+    type Target = (usize, usize);
 
     fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<(usize, usize)> {
         self.links(selected, control.nodes(), control.hosts())
     }
 
-    fn show(&self, control: &Control<'_>, selected: &[usize]) -> String {
-        self.told(control, selected, ["<->", "->", "<-"])
+    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String {
+        self.describe_with(control, selected, ["<->", "->", "<-"])
     }
 }
 

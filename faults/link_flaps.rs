@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::Place;
+use crate::Targets;
 
 crate::link_settings! {
     /// The parameters of `link_flaps`.
@@ -47,21 +47,21 @@ impl Fault for Params {
         self.again(control, hosts, 0);
         let down = show_ratio(self.down);
         let period = show(self.period);
-        format!("{}, down {down} of {period}", self.sides().show(control, hosts))
+        format!("{}, down {down} of {period}", self.sides().describe(control, hosts))
     }
 
     /// An even `n` takes the links down, an odd `n` brings them up.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], n: u64) {
-        let lost = n.is_multiple_of(2);
+        let going_down = n.is_multiple_of(2);
         for (from, to) in self.sides().all(control, hosts) {
-            if lost {
+            if going_down {
                 control.cut(from, to);
             } else {
                 control.heal(from, to);
             }
         }
         let down = self.down_ns();
-        control.again(if lost { down } else { nanos(self.period) - down }, n + 1);
+        control.again(if going_down { down } else { nanos(self.period) - down }, n + 1);
     }
 
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {

@@ -14,7 +14,7 @@
 use host::unit::{Rate, Ratio, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `link_grey`.
@@ -30,15 +30,15 @@ pub const ABOUT: &str = "For `lasts`, messages between the selected hosts and th
      long, and some are lost.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} times slower, {} lost", p.factor, show_ratio(p.loss));
+    let detail = format!(", {} times slower, {} lost", p.factor, show_ratio(p.loss));
     let slow = move |c: &mut Control<'_>, (a, b)| {
         let adds = c.usual_latency(a, b).saturating_mul(p.factor - 1);
         c.slow_link(a, b, adds, Rate(0));
         c.lose_frames(a, b, p.loss);
     };
-    let as_before = |c: &mut Control<'_>, (a, b)| {
+    let restore = |c: &mut Control<'_>, (a, b)| {
         c.unslow_link(a, b);
         c.keep_frames(a, b);
     };
-    each(p.sides(), told, slow, as_before).over("link_grey")
+    per_target(p.sides(), detail, slow, restore).with_end_event("link_grey")
 }

@@ -11,7 +11,7 @@
 
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `link_half_open`.
@@ -24,6 +24,6 @@ pub const ABOUT: &str = "Existing connections between the selected hosts and the
 
 pub fn make(p: Params) -> impl Fault {
     let forget = |c: &mut Control<'_>, (a, b)| c.forget_connections(a, b);
-    each(p.sides(), ", connections forgotten", forget, |c, (a, b)| c.know_connections(a, b))
-        .over("link_half_open")
+    per_target(p.sides(), ", connections forgotten", forget, |c, (a, b)| c.know_connections(a, b))
+        .with_end_event("link_half_open")
 }

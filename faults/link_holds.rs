@@ -11,7 +11,7 @@
 
 use seed::fault::Fault;
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `link_holds`.
@@ -23,6 +23,6 @@ pub const ABOUT: &str = "Holds messages between the selected hosts and the other
      delivers them all together.";
 
 pub fn make(p: Params) -> impl Fault {
-    each(p.sides(), ", kept", |c, (a, b)| c.hold_link(a, b), |c, (a, b)| c.release_link(a, b))
-        .over("link_holds")
+    per_target(p.sides(), ", kept", |c, (a, b)| c.hold_link(a, b), |c, (a, b)| c.release_link(a, b))
+        .with_end_event("link_holds")
 }

@@ -12,7 +12,7 @@
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `link_lossy`.
@@ -26,7 +26,8 @@ pub const ABOUT: &str = "Drops a fraction of the messages between the selected h
      Streams retransmit them, and datagrams are lost.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} lost", show_ratio(p.loss));
-    let hit = move |c: &mut Control<'_>, (a, b)| c.lose_frames(a, b, p.loss);
-    each(p.sides(), told, hit, |c, (a, b)| c.keep_frames(a, b)).over("link_lossy")
+    let detail = format!(", {} lost", show_ratio(p.loss));
+    let inject = move |c: &mut Control<'_>, (a, b)| c.lose_frames(a, b, p.loss);
+    per_target(p.sides(), detail, inject, |c, (a, b)| c.keep_frames(a, b))
+        .with_end_event("link_lossy")
 }

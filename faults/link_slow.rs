@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::unit::{Rate, nanos, show, show_rate};
 use seed::fault::{Control, Fault};
 
-use crate::each;
+use crate::per_target;
 
 crate::link_settings! {
     /// The parameters of `link_slow`.
@@ -30,11 +30,12 @@ crate::link_settings! {
 pub const ABOUT: &str = "Delays messages between the selected hosts and the others for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let narrow = match p.bandwidth {
+    let limit = match p.bandwidth {
         Rate(0) => String::new(),
         rate => format!(", at most {}", show_rate(rate)),
     };
-    let told = format!(", {} more{narrow}", show(p.adds));
-    let hit = move |c: &mut Control<'_>, (a, b)| c.slow_link(a, b, nanos(p.adds), p.bandwidth);
-    each(p.sides(), told, hit, |c, (a, b)| c.unslow_link(a, b)).over("link_slow")
+    let detail = format!(", {} more{limit}", show(p.adds));
+    let inject = move |c: &mut Control<'_>, (a, b)| c.slow_link(a, b, nanos(p.adds), p.bandwidth);
+    per_target(p.sides(), detail, inject, |c, (a, b)| c.unslow_link(a, b))
+        .with_end_event("link_slow")
 }

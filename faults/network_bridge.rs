@@ -14,13 +14,13 @@
 use seed::fault::{Control, Fault};
 use seed::registry::NoParams;
 
-use crate::{Place, cut, names, shuffle};
+use crate::{Targets, names, partition_links, shuffle};
 
 pub const ABOUT: &str = "Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected \
      hosts, but not each other.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    cut(Bridge)
+    partition_links(Bridge)
 }
 
 struct Bridge;
@@ -36,8 +36,8 @@ fn halves(control: &Control<'_>, bridge: &[usize]) -> (Vec<usize>, Vec<usize>) {
     (rest, other)
 }
 
-impl Place for Bridge {
-    type At = (usize, usize);
+impl Targets for Bridge {
+    type Target = (usize, usize);
 
     /// Both directions of each link between the halves.
     fn all(&self, control: &Control<'_>, bridge: &[usize]) -> Vec<(usize, usize)> {
@@ -46,7 +46,7 @@ impl Place for Bridge {
         pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect()
     }
 
-    fn show(&self, control: &Control<'_>, bridge: &[usize]) -> String {
+    fn describe(&self, control: &Control<'_>, bridge: &[usize]) -> String {
         let (one, other) = halves(control, bridge);
         [&one, bridge, &other].map(|hosts| names(control, hosts)).join(" - ")
     }

@@ -14,7 +14,7 @@
 use seed::fault::{Control, Fault};
 use seed::plan::Between;
 
-use crate::{Direction, Others, Place, Sides, cut};
+use crate::{Direction, Others, Sides, Targets, partition_links};
 
 host::settings! {
     /// The parameters of `network_partition`.
@@ -32,7 +32,7 @@ pub const ABOUT: &str = "Partitions the selected hosts from all other nodes for 
      partition one-way.";
 
 pub fn make(p: Params) -> impl Fault {
-    cut(p)
+    partition_links(p)
 }
 
 impl Params {
@@ -41,14 +41,14 @@ impl Params {
     }
 }
 
-impl Place for Params {
-    type At = (usize, usize);
+impl Targets for Params {
+    type Target = (usize, usize);
 
     fn all(&self, control: &Control<'_>, hosts: &[usize]) -> Vec<(usize, usize)> {
         self.sides().all(control, hosts)
     }
 
-    fn show(&self, control: &Control<'_>, hosts: &[usize]) -> String {
-        self.sides().told(control, hosts, ["|", "-/->", "<-/-"])
+    fn describe(&self, control: &Control<'_>, hosts: &[usize]) -> String {
+        self.sides().describe_with(control, hosts, ["|", "-/->", "<-/-"])
     }
 }

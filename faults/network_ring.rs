@@ -13,26 +13,26 @@
 use seed::fault::{Control, Fault};
 use seed::registry::NoParams;
 
-use crate::{Place, cut, shuffle};
+use crate::{Targets, partition_links, shuffle};
 
 pub const ABOUT: &str = "Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
      node sees a majority, and no two see the same one.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    cut(Ring)
+    partition_links(Ring)
 }
 
 struct Ring;
 
 /// Returns the directed links between nodes that are not neighbours in `ring`.
-fn strangers(ring: &[usize]) -> Vec<(usize, usize)> {
+fn non_neighbour_links(ring: &[usize]) -> Vec<(usize, usize)> {
     let nodes = ring.len();
-    let near = (nodes / 2).div_ceil(2);
+    let max_distance = (nodes / 2).div_ceil(2);
     let mut links = Vec::new();
     for (i, from) in ring.iter().enumerate() {
         for (j, to) in ring.iter().enumerate() {
-            let apart = i.abs_diff(j);
-            if apart.min(nodes - apart) > near {
+            let distance = i.abs_diff(j);
+            if distance.min(nodes - distance) > max_distance {
                 links.push((*from, *to));
             }
         }
@@ -47,14 +47,14 @@ fn ring(control: &Control<'_>) -> Vec<usize> {
     ring
 }
 
-impl Place for Ring {
-    type At = (usize, usize);
+impl Targets for Ring {
+    type Target = (usize, usize);
 
     fn all(&self, control: &Control<'_>, _: &[usize]) -> Vec<(usize, usize)> {
-        strangers(&ring(control))
+        non_neighbour_links(&ring(control))
     }
 
-    fn show(&self, control: &Control<'_>, _: &[usize]) -> String {
+    fn describe(&self, control: &Control<'_>, _: &[usize]) -> String {
         let names: Vec<String> = ring(control).iter().map(|h| control.name(*h)).collect();
         format!("{} - {}", names.join(" - "), names[0])
     }
@@ -64,13 +64,13 @@ impl Place for Ring {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::strangers;
+    use super::non_neighbour_links;
 
     #[test]
     fn each_node_sees_a_different_majority() {
         for nodes in [5, 7, 9, 11] {
             let ring: Vec<usize> = (0..nodes).rev().collect();
-            let cut: BTreeSet<(usize, usize)> = strangers(&ring).into_iter().collect();
+            let cut: BTreeSet<(usize, usize)> = non_neighbour_links(&ring).into_iter().collect();
             assert!(cut.iter().all(|(a, b)| cut.contains(&(*b, *a))));
             let sees = |a: usize| -> Vec<usize> {
                 (0..nodes).filter(|b| !cut.contains(&(a, *b))).collect()
@@ -79,7 +79,7 @@ mod tests {
             assert_eq!(seen.len(), nodes);
             assert!(seen.iter().all(|s| s.len() > nodes / 2 && s.len() < nodes), "{seen:?}");
         }
-        assert!(strangers(&[0, 1, 2]).is_empty());
-        assert_eq!(strangers(&[0, 2, 1, 3]).len(), 4);
+        assert!(non_neighbour_links(&[0, 1, 2]).is_empty());
+        assert_eq!(non_neighbour_links(&[0, 2, 1, 3]).len(), 4);
     }
 }

@@ -10,11 +10,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 pub const ABOUT: &str =
     "Pauses the process for `lasts`. Its connections stay open and its disk keeps working.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    each(Selected, "", |c, h| c.pause(h), |c, h| c.resume(h))
+    per_target(SelectedHosts, "", |c, h| c.pause(h), |c, h| c.resume(h))
 }

@@ -12,11 +12,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 pub const ABOUT: &str =
     "The host loses power for `lasts`. Unsynced writes are randomly lost, kept or torn.";
 
 pub fn make(_: NoParams) -> impl Fault {
-    each(Selected, "", |c, h| c.power_loss(h), |c, h| c.boot(h))
+    per_target(SelectedHosts, "", |c, h| c.power_loss(h), |c, h| c.boot(h))
 }

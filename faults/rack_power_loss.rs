@@ -54,8 +54,8 @@ impl Fault for Params {
             return control.boot(host);
         }
         control.power_loss(host);
-        let most = nanos(self.back);
-        let after = control.rng().between(most / 2, most);
+        let max = nanos(self.back);
+        let after = control.rng().between(max / 2, max);
         control.again(after, number + count);
     }
 

@@ -10,9 +10,9 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::{of, troubled};
+use crate::{io_fault, of_prefix};
 
 host::settings! {
     /// The parameters of `read_error`.
@@ -27,6 +27,6 @@ host::settings! {
 pub const ABOUT: &str = "Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} of reads{}", show_ratio(p.share), of(&p.under));
-    troubled("read_error", told, &p.under, Trouble::ReadError(p.share))
+    let detail = format!(", {} of reads{}", show_ratio(p.share), of_prefix(&p.under));
+    io_fault("read_error", detail, &p.under, IoFaultKind::ReadError(p.share))
 }

@@ -12,7 +12,7 @@
 use host::unit::{Rate, show_rate};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `reader_slow`.
@@ -26,7 +26,12 @@ pub const ABOUT: &str = "The selected hosts' processes read their connections at
                          not at all, for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(" at {}", show_rate(p.rate));
-    each(Selected, told, move |c, h| c.slow_reader(h, p.rate), |c, h| c.unslow_reader(h))
-        .over("reader_slow")
+    let detail = format!(" at {}", show_rate(p.rate));
+    per_target(
+        SelectedHosts,
+        detail,
+        move |c, h| c.slow_reader(h, p.rate),
+        |c, h| c.unslow_reader(h),
+    )
+    .with_end_event("reader_slow")
 }

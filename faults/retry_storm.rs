@@ -14,32 +14,32 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show};
 use seed::fault::{Control, Fault};
-use seed::workload::Urge;
+use seed::workload::RetryHint;
 
 /// A fault that sets a retry hint on a random fraction of the clients.
-pub struct Urged {
+pub struct ClientFault {
     /// The probability that a client is affected.
     pub share: Ratio,
     /// The retry behaviour requested from the affected clients.
-    pub urge: Urge,
+    pub hint: RetryHint,
     /// A description of the hint for the timeline.
-    pub told: String,
+    pub detail: String,
     /// The fault's kind, as written in a scenario.
-    pub word: &'static str,
+    pub kind: &'static str,
 }
 
-impl Fault for Urged {
+impl Fault for ClientFault {
     fn begin(&self, control: &mut Control<'_>, _: &[usize]) -> String {
         let clients = control.some_clients(self.share);
         for client in &clients {
-            control.urge(*client, self.urge);
+            control.urge(*client, self.hint);
         }
-        format!("{} clients{}", clients.len(), self.told)
+        format!("{} clients{}", clients.len(), self.detail)
     }
 
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
         control.calm();
-        control.over(self.word, hosts);
+        control.over(self.kind, hosts);
     }
 }
 
@@ -57,7 +57,7 @@ pub const ABOUT: &str = "For `lasts`, a random fraction of the clients waits at 
      then retries immediately.";
 
 pub fn make(p: Params) -> impl Fault {
-    let urge = Urge::Hurry { within: p.within };
-    let told = format!(", after {}", show(p.within));
-    Urged { share: p.share, urge, told, word: "retry_storm" }
+    let hint = RetryHint::Hurry { within: p.within };
+    let detail = format!(", after {}", show(p.within));
+    ClientFault { share: p.share, hint, detail, kind: "retry_storm" }
 }

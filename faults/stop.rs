@@ -10,7 +10,7 @@
 
 use seed::fault::{Changes, Control, Fault};
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `stop`.
@@ -24,10 +24,10 @@ pub const ABOUT: &str = "Stops the node gracefully and restarts it after `lasts`
      takes longer.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = p.set.told();
+    let detail = p.set.told();
     let stop = move |c: &mut Control<'_>, h| {
         c.change(h, &p.set);
         c.stop(h);
     };
-    each(Selected, told, stop, |c, h| c.boot(h))
+    per_target(SelectedHosts, detail, stop, |c, h| c.boot(h))
 }

@@ -16,7 +16,7 @@ use seed::fault::{Control, Fault};
 use seed::plan::Between;
 use seed::registry::NoParams;
 
-use crate::{Direction, Others, Place, Sides, names};
+use crate::{Direction, Others, Sides, Targets, names};
 
 pub const ABOUT: &str = "Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, \
      but its clocks keep running.";
@@ -28,12 +28,12 @@ pub fn make(_: NoParams) -> impl Fault {
 struct Suspend;
 
 /// The links in both directions between the selected hosts and all other nodes and clients.
-const ALL: Sides =
+const ALL_LINKS: Sides =
     Sides { direction: Direction::Both, others: Others::All, between: Between(Vec::new()) };
 
 impl Fault for Suspend {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
-        for (from, to) in ALL.all(control, hosts) {
+        for (from, to) in ALL_LINKS.all(control, hosts) {
             control.cut(from, to);
         }
         for host in hosts {
@@ -48,7 +48,7 @@ impl Fault for Suspend {
             control.start_timers(*host);
             control.resume(*host);
         }
-        for (from, to) in ALL.all(control, hosts) {
+        for (from, to) in ALL_LINKS.all(control, hosts) {
             control.heal(from, to);
         }
     }

@@ -16,9 +16,9 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::{of, troubled};
+use crate::{io_fault, of_prefix};
 
 host::settings! {
     /// The state of the dirty pages after a failed fsync.
@@ -40,11 +40,12 @@ pub const ABOUT: &str = "Fails a fraction of the host's fsyncs for `lasts`. `aft
      unsynced data.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} of syncs{}, {}", show_ratio(p.share), of(&p.under), p.after.word());
+    let detail =
+        format!(", {} of syncs{}, {}", show_ratio(p.share), of_prefix(&p.under), p.after.word());
     let trouble = match p.after {
-        After::Clean => Trouble::SyncErrorClean(p.share),
-        After::Reverts => Trouble::SyncErrorReverts(p.share),
-        After::Stays => Trouble::SyncErrorStays(p.share),
+        After::Clean => IoFaultKind::SyncErrorClean(p.share),
+        After::Reverts => IoFaultKind::SyncErrorReverts(p.share),
+        After::Stays => IoFaultKind::SyncErrorStays(p.share),
     };
-    troubled("sync_error", told, &p.under, trouble)
+    io_fault("sync_error", detail, &p.under, trouble)
 }

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::{of, troubled};
+use crate::{io_fault, of_prefix};
 
 host::settings! {
     /// The parameters of `sync_lies`.
@@ -34,7 +34,7 @@ pub const ABOUT: &str = "The host's fsyncs succeed, but the data becomes durable
      `delay` after the fsync. A power loss before then can lose the data.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = of(&p.under).replacen(' ', ", ", 1);
+    let detail = of_prefix(&p.under).replacen(' ', ", ", 1);
     let delay = (!p.delay.is_zero()).then(|| nanos(p.delay));
-    troubled("sync_lies", told, &p.under, Trouble::SyncLies(delay))
+    io_fault("sync_lies", detail, &p.under, IoFaultKind::SyncLies(delay))
 }

@@ -29,11 +29,11 @@ pub fn make(p: Params) -> impl Fault {
 
 impl Fault for Params {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
-        let one = |host: &usize| {
+        let inject = |host: &usize| {
             let task = control.panic_task(*host, &self.task.0).unwrap_or("no task");
             format!("{} {task}", control.name(*host))
         };
-        hosts.iter().map(one).collect::<Vec<_>>().join(", ")
+        hosts.iter().map(inject).collect::<Vec<_>>().join(", ")
     }
 
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {

@@ -12,7 +12,7 @@
 use host::settings::Text;
 use seed::fault::{Control, Fault};
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `thread_stall`.
@@ -27,7 +27,8 @@ pub const ABOUT: &str =
     "Blocks one thread of the node for `lasts`. Its other threads keep running.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", thread {}", p.thread.0);
+    let detail = format!(", thread {}", p.thread.0);
     let stall = move |c: &mut Control<'_>, h| c.stall_thread(h, &p.thread.0);
-    each(Selected, told, stall, |c, h| c.unstall_thread(h)).over("thread_stall")
+    per_target(SelectedHosts, detail, stall, |c, h| c.unstall_thread(h))
+        .with_end_event("thread_stall")
 }

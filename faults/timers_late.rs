@@ -14,7 +14,7 @@ use std::time::Duration;
 use host::unit::{nanos, show};
 use seed::fault::Fault;
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The parameters of `timers_late`.
@@ -28,8 +28,8 @@ pub const ABOUT: &str =
     "For `lasts`, each timer that the host sets fires late by a random time of up to `by`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", by up to {}", show(p.by));
+    let detail = format!(", by up to {}", show(p.by));
     let by = nanos(p.by);
-    each(Selected, told, move |c, h| c.delay_timers(h, by), |c, h| c.undelay_timers(h))
-        .over("timers_late")
+    per_target(SelectedHosts, detail, move |c, h| c.delay_timers(h, by), |c, h| c.undelay_timers(h))
+        .with_end_event("timers_late")
 }

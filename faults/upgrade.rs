@@ -43,14 +43,14 @@ impl Fault for Params {
 
     /// `number / 2` is the host's index. An even `number` stops it, an odd one starts it.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
-        let at = number as usize / 2;
+        let index = number as usize / 2;
         if number % 2 == 1 {
-            return control.boot(hosts[at]);
+            return control.boot(hosts[index]);
         }
-        control.change(hosts[at], &self.set);
-        control.stop(hosts[at]);
+        control.change(hosts[index], &self.set);
+        control.stop(hosts[index]);
         control.again(nanos(self.down), number + 1);
-        if at + 1 < hosts.len() {
+        if index + 1 < hosts.len() {
             control.again(nanos(self.every), number + 2);
         }
     }

@@ -8,15 +8,15 @@
 //! for a full disk. Source: CORDS (Ganesan et al., FAST 2017).
 
 use host::unit::show_ratio;
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
 use crate::read_error::Params;
-use crate::{of, troubled};
+use crate::{io_fault, of_prefix};
 
 pub const ABOUT: &str =
     "Fails a fraction of the host's writes for `lasts`. A failed write changes nothing.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} of writes{}", show_ratio(p.share), of(&p.under));
-    troubled("write_error", told, &p.under, Trouble::WriteError(p.share))
+    let detail = format!(", {} of writes{}", show_ratio(p.share), of_prefix(&p.under));
+    io_fault("write_error", detail, &p.under, IoFaultKind::WriteError(p.share))
 }

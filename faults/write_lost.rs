@@ -12,9 +12,9 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::{Shown, to, troubled};
+use crate::{Shown, io_fault, to_prefix};
 
 host::settings! {
     /// The parameters of `write_lost`.
@@ -32,6 +32,6 @@ pub const ABOUT: &str = "A fraction of writes never reaches the device, although
      becomes visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} of writes{}", show_ratio(p.share), to(&p.under));
-    troubled("write_lost", told, &p.under, Trouble::LoseWrite(p.share, p.shows.when()))
+    let detail = format!(", {} of writes{}", show_ratio(p.share), to_prefix(&p.under));
+    io_fault("write_lost", detail, &p.under, IoFaultKind::LoseWrite(p.share, p.shows.when()))
 }

@@ -12,9 +12,9 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, Trouble};
+use seed::fault::{Fault, IoFaultKind};
 
-use crate::{Shown, to, troubled};
+use crate::{Shown, io_fault, to_prefix};
 
 host::settings! {
     /// The parameters of `write_misdirected`.
@@ -33,6 +33,6 @@ pub const ABOUT: &str = "A fraction of writes goes to the wrong location in the 
      succeeds. The corruption becomes visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
-    let told = format!(", {} of writes{}", show_ratio(p.share), to(&p.under));
-    troubled("write_misdirected", told, &p.under, Trouble::Misdirect(p.share, p.shows.when()))
+    let detail = format!(", {} of writes{}", show_ratio(p.share), to_prefix(&p.under));
+    io_fault("write_misdirected", detail, &p.under, IoFaultKind::Misdirect(p.share, p.shows.when()))
 }

@@ -16,7 +16,7 @@
 use host::unit::Ratio;
 use seed::fault::{Control, Fault};
 
-use crate::{Selected, each};
+use crate::{SelectedHosts, per_target};
 
 host::settings! {
     /// The size of a device's atomic write unit.
@@ -39,5 +39,5 @@ pub const ABOUT: &str = "The host loses power while writing. Each unsynced secto
 pub fn make(p: Params) -> impl Fault {
     let sector = if p.sector == Sector::Long { 4096 } else { 512 };
     let tear = move |c: &mut Control<'_>, h| c.torn_power_loss(h, sector, p.missing, p.garbage);
-    each(Selected, format!(", sectors of {sector} B"), tear, |c, h| c.boot(h))
+    per_target(SelectedHosts, format!(", sectors of {sector} B"), tear, |c, h| c.boot(h))
 }

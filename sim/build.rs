@@ -8,23 +8,24 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 fn main() {
-    let home = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("set by cargo")).join("sim");
+    let sim_dir =
+        PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("set by cargo")).join("sim");
     let mut text = String::new();
-    for folder in ["scenarios", "studies", "profiles", "reports"] {
-        let place = home.join(folder);
-        println!("cargo::rerun-if-changed={}", place.display());
+    for kind in ["scenarios", "studies", "profiles", "reports"] {
+        let dir = sim_dir.join(kind);
+        println!("cargo::rerun-if-changed={}", dir.display());
         // The name of a file in a subdirectory starts with that directory: `incidents/NAME`.
-        let mut files = files(&place);
-        files.extend(self::files(&place.join("incidents")));
-        let one = |path: &PathBuf| {
+        let mut files = files(&dir);
+        files.extend(self::files(&dir.join("incidents")));
+        let entry = |path: &PathBuf| {
             let name = path
-                .strip_prefix(&place)
+                .strip_prefix(&dir)
                 .expect("the file is under its directory")
                 .with_extension("");
             format!("    (\"{}\", include_str!({path:?})),\n", name.display())
         };
-        let list: String = files.iter().map(one).collect();
-        text += &format!("const {}: &[Builtin] = &[\n{list}];\n", folder.to_uppercase());
+        let list: String = files.iter().map(entry).collect();
+        text += &format!("const {}: &[Builtin] = &[\n{list}];\n", kind.to_uppercase());
     }
     let out = env::var_os("OUT_DIR").expect("set by cargo");
     fs::write(Path::new(&out).join("files.rs"), text).expect("OUT_DIR is writable");
@@ -32,8 +33,8 @@ fn main() {
 
 /// Returns the `.toml` files in a directory, sorted. Other files, such as editor backups, are
 /// ignored.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let all = fs::read_dir(folder)
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let all = fs::read_dir(dir)
         .into_iter()
         .flatten()
         .map(|entry| entry.expect("the directory entry is readable").path());

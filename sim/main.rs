@@ -18,13 +18,13 @@ use kernel::registry::{Builtin, Registry};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    let inside = std::env::current_dir()
+    let in_repository = std::env::current_dir()
         .is_ok_and(|here| here.ancestors().any(|dir| dir.join("sim/main.rs").exists()));
     // Outside the repository, printed commands use the path that the binary was started with, or
     // `wavetank` if it was found on `PATH`.
-    let typed = std::env::args().next().filter(|typed| typed.contains('/'));
-    let typed = typed.map_or("wavetank", |typed| cli::quoted(&typed).leak());
-    let program = if inside { "" } else { typed };
+    let invoked_as = std::env::args().next().filter(|invoked_as| invoked_as.contains('/'));
+    let invoked_as = invoked_as.map_or("wavetank", |invoked_as| cli::quoted(&invoked_as).leak());
+    let program = if in_repository { "" } else { invoked_as };
     std::process::exit(cli::main(Registry { program, ..registry() }));
 }
 

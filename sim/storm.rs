@@ -35,7 +35,7 @@ pub use client::{Client, Operation};
 const ROLE: &str = "WAVETANK_ROLE";
 const HOSTS: &str = "WAVETANK_HOSTS";
 /// The maximum number of report lines in a failing test's panic message.
-const SHOWN: usize = 40;
+const REPORT_LINES_MAX: usize = 40;
 
 /// Placeholders for a host's identity, for use in [`Storm::args`]. The simulator expands them on
 /// each host, so they can be embedded in arguments but not parsed or computed with.
@@ -77,37 +77,44 @@ impl<E: Debug> Outcome for Result<(), E> {
     }
 }
 
-type Work = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>>>>>;
+type ClientFn = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>>>>>;
 
-enum What {
+enum Target {
     Program(PathBuf),
     Function(Box<dyn Fn()>),
 }
 
 /// A builder for a test that runs your program under injected faults.
 pub struct Storm {
-    what: What,
+    target: Target,
     args: Vec<String>,
     hosts: u64,
-    client: Option<Work>,
+    client: Option<ClientFn>,
     seeds: Range<u64>,
-    more: Vec<String>,
+    options: Vec<String>,
 }
 
 impl Storm {
     /// Creates a storm that tests a binary, such as `env!("CARGO_BIN_EXE_shop")`.
     pub fn new(program: impl Into<PathBuf>) -> Storm {
-        Storm::over(What::Program(program.into()))
+        Storm::with_target(Target::Program(program.into()))
     }
 
     /// Creates a storm that tests a `main` function, such as `shop::main`. The function takes no
     /// arguments, and should store its data under `/data`.
     pub fn of<T: 'static>(main: fn() -> T) -> Storm {
-        Storm::over(What::Function(Box::new(move || drop(main()))))
+        Storm::with_target(Target::Function(Box::new(move || drop(main()))))
     }
 
-    fn over(what: What) -> Storm {
-        Storm { what, args: Vec::new(), hosts: 1, client: None, seeds: 0..20, more: Vec::new() }
+    fn with_target(target: Target) -> Storm {
+        Storm {
+            target,
+            args: Vec::new(),
+            hosts: 1,
+            client: None,
+            seeds: 0..20,
+            options: Vec::new(),
+        }
     }
 
     /// Sets the number of hosts that run the program. The default is 1.
@@ -148,13 +155,13 @@ impl Storm {
 
     /// Passes an option to `wavetank storm`, as in `.option("--duration", "10s")`.
     pub fn option(mut self, name: &str, value: &str) -> Storm {
-        self.more.extend([name.to_string(), value.to_string()]);
+        self.options.extend([name.to_string(), value.to_string()]);
         self
     }
 
     /// Passes a flag without a value to `wavetank storm`, as in `.flag("--allow-stale-reads")`.
     pub fn flag(mut self, name: &str) -> Storm {
-        self.more.push(name.to_string());
+        self.options.push(name.to_string());
         self
     }
 
@@ -166,25 +173,25 @@ impl Storm {
     #[track_caller]
     pub fn run(self) {
         match std::env::var(ROLE).as_deref() {
-            Ok("client") => self.be_client(),
-            Ok("host") => match self.what {
-                What::Function(main) => {
+            Ok("client") => self.run_client(),
+            Ok("host") => match self.target {
+                Target::Function(main) => {
                     main();
                     std::process::exit(0)
                 }
-                What::Program(_) => std::process::exit(127),
+                Target::Program(_) => std::process::exit(127),
             },
-            _ => self.strike(),
+            _ => self.run_simulator(),
         }
     }
 
-    fn be_client(self) -> ! {
+    fn run_client(self) -> ! {
         // End the line that the test harness has started.
         println!();
         let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("failed to build a tokio runtime on the simulated host");
         let work = self.client.expect("the client role requires `Storm::client`");
-        let failure = runtime.block_on(work(Client::here()));
+        let failure = runtime.block_on(work(Client::from_env()));
         if let Some(why) = &failure {
             println!("{why}");
         }
@@ -192,64 +199,66 @@ impl Storm {
     }
 
     /// Returns the command that re-executes this test in the given role.
-    fn again(role: &str, test: &str) -> Vec<String> {
-        let here = std::env::current_exe().expect("failed to find the test binary");
-        let words = [
+    fn reexec_command(role: &str, test: &str) -> Vec<String> {
+        let exe = std::env::current_exe().expect("failed to find the test binary");
+        let prefix = [
             "env",
             &format!("{ROLE}={role}"),
             &format!("{HOSTS}={{hosts}}"),
-            &here.display().to_string(),
+            &exe.display().to_string(),
         ];
         let flags = [test, "--exact", "--nocapture", "--test-threads=1"];
-        words.into_iter().chain(flags).map(str::to_string).collect()
+        prefix.into_iter().chain(flags).map(str::to_string).collect()
     }
 
     #[track_caller]
-    fn strike(self) {
-        let test = name();
-        let alone = self.args.is_empty() || matches!(self.what, What::Program(_));
+    fn run_simulator(self) {
+        let test = test_name();
+        let args_are_valid = self.args.is_empty() || matches!(self.target, Target::Program(_));
         assert!(
-            alone,
+            args_are_valid,
             "`Storm::args` cannot be used with `Storm::of`; use environment variables instead"
         );
         let mut command = Command::new(simulator());
         command.args(["storm", "--hosts", &self.hosts.to_string()]);
         command.args(["--seeds", &format!("{}..{}", self.seeds.start, self.seeds.end)]);
         // Find cargo's target directory, which is marked by `CACHEDIR.TAG`.
-        let here = std::env::current_exe().unwrap_or_default();
-        let built = here.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
-        let folder = built.map_or_else(std::env::temp_dir, Path::to_path_buf).join("storms");
-        std::fs::create_dir_all(&folder).expect("failed to create the directory for the scenario");
-        command.arg("--save").arg(folder.join(format!("{}.toml", test.replace("::", "."))));
+        let exe = std::env::current_exe().unwrap_or_default();
+        let target_dir = exe.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
+        let scenario_dir =
+            target_dir.map_or_else(std::env::temp_dir, Path::to_path_buf).join("storms");
+        std::fs::create_dir_all(&scenario_dir)
+            .expect("failed to create the directory for the scenario");
+        command.arg("--save").arg(scenario_dir.join(format!("{}.toml", test.replace("::", "."))));
         if self.client.is_some() {
-            let words: Vec<String> =
-                Storm::again("client", &test).iter().map(|word| quoted(word)).collect();
-            command.args(["--client", &words.join(" ")]);
+            let client_args: Vec<String> =
+                Storm::reexec_command("client", &test).iter().map(|arg| quoted(arg)).collect();
+            command.args(["--client", &client_args.join(" ")]);
         }
-        command.args(&self.more).arg("--");
-        match &self.what {
-            What::Program(path) => command.arg(path),
-            What::Function(_) => command.args(Storm::again("host", &test)),
+        command.args(&self.options).arg("--");
+        match &self.target {
+            Target::Program(path) => command.arg(path),
+            Target::Function(_) => command.args(Storm::reexec_command("host", &test)),
         };
-        let done = command
+        let output = command
             .args(&self.args)
             .stdin(Stdio::null())
             .output()
             .expect("failed to start the simulator");
-        if done.status.success() {
+        if output.status.success() {
             return;
         }
-        let page = String::from_utf8_lossy(&done.stdout);
-        let errors = String::from_utf8_lossy(&done.stderr);
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
         // The sweep summary is followed by the report of the first failing seed, if there is one.
-        let lines: Vec<&str> = page.lines().collect();
+        let lines: Vec<&str> = stdout.lines().collect();
         let report =
             lines.iter().position(|line| line.contains("   seed ")).unwrap_or(1).min(lines.len());
         let mut text: Vec<&str> = lines.iter().take(1).copied().collect();
-        text.extend(lines.iter().skip(report).take(SHOWN));
+        text.extend(lines.iter().skip(report).take(REPORT_LINES_MAX));
         let commands = ["  rerun ", "  shrink ", "  more "];
         let is_command = |line: &&&str| commands.iter().any(|command| line.starts_with(command));
-        text.extend(lines.iter().skip(report + SHOWN).filter(is_command));
+        text.extend(lines.iter().skip(report + REPORT_LINES_MAX).filter(is_command));
         text.extend(errors.lines().filter(|line| line.starts_with("error")));
         panic!("storm test failed\n{}\n", text.join("\n"));
     }
@@ -257,13 +266,13 @@ impl Storm {
 
 /// Returns the name of the current test: the thread's name or, on the main thread, the test filter
 /// argument.
-fn name() -> String {
+fn test_name() -> String {
     match std::thread::current().name() {
         Some(name) if name != "main" => name.to_string(),
         _ => {
-            let words: Vec<String> = std::env::args().collect();
-            let named = words.iter().skip(1).find(|word| !word.starts_with('-'));
-            named.cloned().expect(
+            let args: Vec<String> = std::env::args().collect();
+            let filter = args.iter().skip(1).find(|arg| !arg.starts_with('-'));
+            filter.cloned().expect(
                 "cannot determine the test's name; run a single test by name, or omit \
                  --test-threads=1",
             )
@@ -272,16 +281,16 @@ fn name() -> String {
 }
 
 /// Quotes an argument for a POSIX shell.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', "'\\''"))
+fn quoted(arg: &str) -> String {
+    format!("'{}'", arg.replace('\'', "'\\''"))
 }
 
 /// Returns the path of the simulator binary, building it first if necessary.
 fn simulator() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| {
-        if let Some(named) = std::env::var_os("WAVETANK") {
-            return named.into();
+        if let Some(path) = std::env::var_os("WAVETANK") {
+            return path.into();
         }
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let program = package.join("target/release/wavetank");
@@ -295,16 +304,16 @@ fn simulator() -> &'static Path {
         build.args(["build", "--release", "--package", "wavetank", "--bin", "wavetank"]);
         // Do not pass on the test's build flags. The simulator's flags are configured in its
         // package directory.
-        let ours = |name: &str| {
+        let is_build_setting = |name: &str| {
             name.contains("RUSTFLAGS")
                 || name.starts_with("CARGO_BUILD_")
                 || name == "CARGO_TARGET_DIR"
         };
-        for (name, _) in std::env::vars().filter(|(name, _)| ours(name)) {
+        for (name, _) in std::env::vars().filter(|(name, _)| is_build_setting(name)) {
             build.env_remove(name);
         }
-        let built = build.current_dir(package).status().expect("failed to start cargo");
-        assert!(built.success(), "wavetank: failed to build the simulator; see the errors above");
+        let status = build.current_dir(package).status().expect("failed to start cargo");
+        assert!(status.success(), "wavetank: failed to build the simulator; see the errors above");
         program
     })
 }

@@ -28,11 +28,11 @@ mod store;
 
 use std::sync::Arc;
 
-use seed::registry::Word;
+use seed::registry::Definition;
 use seed::workload::Workload;
 
 /// Returns the registry entries of all workloads of the enabled features, in alphabetical order.
-pub fn words() -> Vec<Word<Arc<dyn Workload>>> {
+pub fn words() -> Vec<Definition<Arc<dyn Workload>>> {
     let subjects = [
         generic::words(),
         #[cfg(feature = "store")]

@@ -4,19 +4,21 @@
 use host::{Addr, Host, Style};
 use seed::outcome::Outcome;
 
-use crate::bench::{CLASS, Told, effects, fault, ms, outcome, registry, telling, told};
+use crate::bench::{
+    CLASS, Recorder, effects, fault, ms, outcome, recorded, recording_registry, registry,
+};
 
 /// One wake-up, in nanoseconds: the deadline, the monotonic clock's reading, and the wall clock
 /// minus the monotonic clock.
 #[derive(Clone, Copy, Debug)]
-struct Woke {
+struct Wakeup {
     due: u64,
-    shows: u64,
+    now: u64,
     drift: i64,
 }
 
 /// Repeatedly sleeps for 7 ms and records each wake-up.
-async fn sleeper(host: Host, told: Told<(String, Woke)>) -> std::io::Result<()> {
+async fn sleeper(host: Host, recorder: Recorder<(String, Wakeup)>) -> std::io::Result<()> {
     let clock = host.clock();
     let mut last = clock.now();
     loop {
@@ -28,20 +30,21 @@ async fn sleeper(host: Host, told: Told<(String, Woke)>) -> std::io::Result<()> 
         assert!(now >= last, "the monotonic clock went back");
         last = now;
         let drift = wall.0 as i64 - now.0 as i64;
-        let woke = Woke { due: due.0, shows: now.0, drift };
-        told.lock().unwrap().push((host.name().to_string(), woke));
+        let woke = Wakeup { due: due.0, now: now.0, drift };
+        recorder.lock().unwrap().push((host.name().to_string(), woke));
     }
 }
 
-fn sleeps(faults: &str, seed: u64) -> (Outcome, [Vec<Woke>; 2]) {
-    let (registry, story) = telling(sleeper);
+fn run_sleepers(faults: &str, seed: u64) -> (Outcome, [Vec<Wakeup>; 2]) {
+    let (registry, recorder) = recording_registry(sleeper);
     let outcome = outcome(registry, faults, seed);
-    let of = |name: &str| told(&story).into_iter().filter(|w| w.0 == name).map(|w| w.1).collect();
+    let of =
+        |name: &str| recorded(&recorder).into_iter().filter(|w| w.0 == name).map(|w| w.1).collect();
     (outcome, ["n1", "n2"].map(of))
 }
 
-fn late_us(wakes: &[Woke]) -> Vec<u64> {
-    wakes.iter().map(|w| (w.shows - w.due) / 1_000).collect()
+fn late_us(wakes: &[Wakeup]) -> Vec<u64> {
+    wakes.iter().map(|w| (w.now - w.due) / 1_000).collect()
 }
 
 #[test]
@@ -50,11 +53,11 @@ fn cpu_steal_delays_threads_by_quanta() {
     let mut late = 0;
     let mut all = 0;
     for seed in 0..6 {
-        let (outcome, [hit, spared]) = sleeps(&fault("cpu_steal", rest), seed);
-        let us = late_us(&hit);
+        let (outcome, [affected, unaffected]) = run_sleepers(&fault("cpu_steal", rest), seed);
+        let us = late_us(&affected);
         late += us.iter().filter(|us| **us > 100).count();
         all += us.len();
-        assert!(late_us(&spared).iter().all(|us| *us < 100), "{spared:?}");
+        assert!(late_us(&unaffected).iter().all(|us| *us < 100), "{unaffected:?}");
         assert!(effects(&outcome, "cpu_steal") > 10);
         assert_eq!(us.last().map(|us| *us < 100), Some(true), "the fault did not end");
     }
@@ -65,10 +68,10 @@ fn cpu_steal_delays_threads_by_quanta() {
 #[test]
 fn timers_are_late_by_at_most_the_limit() {
     let rest = "on=n1 when=100ms lasts=500ms by=3ms";
-    let (outcome, [hit, spared]) = sleeps(&fault("timers_late", rest), 1);
-    let us = late_us(&hit);
+    let (outcome, [affected, unaffected]) = run_sleepers(&fault("timers_late", rest), 1);
+    let us = late_us(&affected);
     assert!(us.iter().all(|us| *us <= 3_010) && us.iter().any(|us| *us > 1_500), "{us:?}");
-    assert!(late_us(&spared).iter().all(|us| *us < 100));
+    assert!(late_us(&unaffected).iter().all(|us| *us < 100));
     assert!(effects(&outcome, "timers_late") > 20);
     assert!(us[us.len() - 20..].iter().all(|us| *us < 100), "the fault did not end");
 }
@@ -76,42 +79,42 @@ fn timers_are_late_by_at_most_the_limit() {
 #[test]
 fn coarse_clock_reads_multiples_of_its_step() {
     let rest = "on=n1 when=100ms lasts=500ms step=15ms";
-    let (outcome, [hit, spared]) = sleeps(&fault("clock_coarse", rest), 1);
-    let coarse = |wakes: &[Woke]| wakes.iter().filter(|w| w.shows % 15_000_000 == 0).count();
-    assert!((30..=36).contains(&coarse(&hit)), "{}", coarse(&hit));
-    assert_eq!(coarse(&spared), 0);
+    let (outcome, [affected, unaffected]) = run_sleepers(&fault("clock_coarse", rest), 1);
+    let coarse = |wakes: &[Wakeup]| wakes.iter().filter(|w| w.now % 15_000_000 == 0).count();
+    assert!((30..=36).contains(&coarse(&affected)), "{}", coarse(&affected));
+    assert_eq!(coarse(&unaffected), 0);
     // A sleeping task must not be polled repeatedly until the coarse clock reaches its deadline.
     let polls = outcome.polls;
-    let (fair, _) = sleeps("", 1);
-    assert!(polls < fair.polls, "{polls} and {}", fair.polls);
+    let (baseline, _) = run_sleepers("", 1);
+    assert!(polls < baseline.polls, "{polls} and {}", baseline.polls);
     assert!(effects(&outcome, "clock_coarse") > 60);
 }
 
 #[test]
 fn strobed_wall_clock_alternates_and_ends_without_offset() {
     let rest = "on=n1 when=100ms lasts=515ms by=2s period=10ms";
-    let (outcome, [hit, spared]) = sleeps(&fault("clock_strobe", rest), 1);
-    let first = hit[0].drift;
-    let off: Vec<bool> = hit.iter().map(|w| w.drift != first).collect();
-    assert!(hit.iter().all(|w| w.drift == first || w.drift == first + 2_000_000_000));
+    let (outcome, [affected, unaffected]) = run_sleepers(&fault("clock_strobe", rest), 1);
+    let first = affected[0].drift;
+    let off: Vec<bool> = affected.iter().map(|w| w.drift != first).collect();
+    assert!(affected.iter().all(|w| w.drift == first || w.drift == first + 2_000_000_000));
     let changes = off.windows(2).filter(|pair| pair[0] != pair[1]).count();
     assert!(changes > 20 && off.last() == Some(&false), "{off:?}");
-    assert!(spared.iter().all(|w| w.drift == spared[0].drift));
+    assert!(unaffected.iter().all(|w| w.drift == unaffected[0].drift));
     let read = off.iter().filter(|off| **off).count() as u64;
     assert_eq!(effects(&outcome, "clock_strobe"), read);
 }
 
 /// n2 sends a message to n1 every 10 ms. n1 records each message's index and its own clock, in
 /// milliseconds since boot.
-async fn heard(host: Host, told: Told<(u64, u64)>) -> std::io::Result<()> {
+async fn record_arrivals(host: Host, recorder: Recorder<(u64, u64)>) -> std::io::Result<()> {
     let clock = host.clock();
-    let born = clock.now();
+    let started = clock.now();
     if host.name() == "n1" {
         let listener = host.net().listen(&Addr("n1:1".into())).await?;
         let (_tx, mut rx) = listener.accept().await?.split();
         for n in 0.. {
             rx.recv().await?;
-            told.lock().unwrap().push((n, clock.now().since(born).as_millis() as u64));
+            recorder.lock().unwrap().push((n, clock.now().since(started).as_millis() as u64));
         }
     }
     if host.name() == "n2" {
@@ -129,33 +132,36 @@ async fn heard(host: Host, told: Told<(u64, u64)>) -> std::io::Result<()> {
 #[test]
 fn suspended_clock_loses_the_suspended_time() {
     for process in ["runs", "stops"] {
-        let (registry, story) = telling(heard);
+        let (registry, recorder) = recording_registry(record_arrivals);
         let rest = format!("on=n1 when=100ms lasts=400ms process={process}");
         let outcome = outcome(registry, &fault("clock_suspended", &rest), 1);
-        let all = told(&story);
-        let (frames, shows) = *all.last().unwrap();
+        let all = recorded(&recorder);
+        let (frames, clock_ms) = *all.last().unwrap();
         // Messages are sent every 10 ms by n2's clock, which is unaffected.
-        let lacks = (frames * 10) as i64 - shows as i64;
-        assert!((300..=410).contains(&lacks), "{process}: {lacks}");
-        let standing = all.windows(2).filter(|w| w[0].1 == w[1].1).count();
-        assert!(standing >= 38, "{process}: only {standing} consecutive readings were equal");
+        let lost_ms = (frames * 10) as i64 - clock_ms as i64;
+        assert!((300..=410).contains(&lost_ms), "{process}: {lost_ms}");
+        let unchanged = all.windows(2).filter(|w| w[0].1 == w[1].1).count();
+        assert!(unchanged >= 38, "{process}: only {unchanged} consecutive readings were equal");
         // A paused process does not read the clock. Its only effect is the one delayed task.
-        let least = if process == "runs" { 38 } else { 1 };
-        assert!(effects(&outcome, "clock_suspended") >= least, "{process}");
+        let min = if process == "runs" { 38 } else { 1 };
+        assert!(effects(&outcome, "clock_suspended") >= min, "{process}");
     }
 }
 
 #[test]
 fn suspended_host_wakes_late_and_its_clock_counts_the_time() {
     let rest = "on=n1 when=100ms lasts=400ms";
-    let (outcome, [hit, spared]) = sleeps(&fault("suspend", rest), 1);
-    let fewer = spared.len() - hit.len();
+    let (outcome, [affected, unaffected]) = run_sleepers(&fault("suspend", rest), 1);
+    let fewer = unaffected.len() - affected.len();
     assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
-    let us = late_us(&hit);
+    let us = late_us(&affected);
     let late: Vec<u64> = us.iter().copied().filter(|us| *us > 100).collect();
     // The rest of the interrupted sleep runs after the suspension.
     assert!(matches!(late[..], [399_900..=400_100]), "{late:?}");
-    assert!(hit.iter().all(|w| w.drift == hit[0].drift), "the wall clock must keep running too");
+    assert!(
+        affected.iter().all(|w| w.drift == affected[0].drift),
+        "the wall clock must keep running too"
+    );
     assert!(effects(&outcome, "suspend") > 0);
 }
 
@@ -173,8 +179,8 @@ fn clock_faults_have_no_effect_if_the_clock_is_unused() {
 #[test]
 fn sleep_resumes_with_its_remaining_time_after_a_clock_suspension() {
     let rest = "on=n1 when=100ms lasts=400ms process=runs";
-    let (_, [hit, spared]) = sleeps(&fault("clock_suspended", rest), 1);
-    let fewer = spared.len() - hit.len();
+    let (_, [affected, unaffected]) = run_sleepers(&fault("clock_suspended", rest), 1);
+    let fewer = unaffected.len() - affected.len();
     assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
-    assert!(late_us(&hit).iter().all(|us| *us < 100), "late on its own clock");
+    assert!(late_us(&affected).iter().all(|us| *us < 100), "late on its own clock");
 }

@@ -6,18 +6,18 @@ use std::collections::BTreeSet;
 use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
-use seed::workload::Urges;
+use seed::workload::RetryHints;
 
 use crate::bench::{
-    CLASS, Told, URGED, Urged, WATCHED, bears, effects, fault, faults, ms, outcome, registry,
-    replayed, telling, told,
+    CLASS, HintSample, Recorder, SAMPLING_SCENARIO, URGED, effects, fault, faults, ms, outcome,
+    recorded, recording_registry, registry, replay_saved_plan, tolerant_node,
 };
 
 // Processes and power.
 
 /// Records every boot, and keeps appending data without an fsync.
-async fn boots(host: Host, told: Told<String>) -> std::io::Result<()> {
-    told.lock().unwrap().push(host.name().to_string());
+async fn dirty_writer(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
+    recorder.lock().unwrap().push(host.name().to_string());
     let file = host.disk().open("data", OpenMode::CreateIfMissing).await?;
     loop {
         file.append(CLASS, vec![7; 300].into()).await?;
@@ -25,10 +25,10 @@ async fn boots(host: Host, told: Told<String>) -> std::io::Result<()> {
     }
 }
 
-fn booted(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
-    let (registry, story) = telling(boots);
+fn count_boots(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
+    let (registry, history) = recording_registry(dirty_writer);
     let outcome = outcome(registry, faults, seed);
-    let count = |name: &str| told(&story).iter().filter(|n| *n == name).count();
+    let count = |name: &str| recorded(&history).iter().filter(|n| *n == name).count();
     (outcome, ["n1", "n2", "n3"].map(count))
 }
 
@@ -36,7 +36,7 @@ fn booted(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
 fn crash_loop_restarts_the_node_until_the_fault_ends() {
     let rest = "on=n1 when=100ms lasts=700ms up=80ms down=20ms";
     for seed in 0..8 {
-        let (outcome, boots) = booted(&fault("crash_loop", rest), seed);
+        let (outcome, boots) = count_boots(&fault("crash_loop", rest), seed);
         // Each cycle takes 60 to 100 ms. The count includes the initial boot, and there are no
         // crashes after the fault ends.
         assert!((7..=14).contains(&boots[0]) && boots[1..] == [1, 1], "{boots:?}");
@@ -51,7 +51,7 @@ fn a_crash_loop_does_not_start_what_another_fault_keeps_down() {
     let other = "on=n1 when=50ms lasts=600ms";
     for kind in ["crash", "power_loss"] {
         let faults = format!("{}{}", fault("crash_loop", rest), fault(kind, other));
-        let (outcome, boots) = booted(&faults, 1);
+        let (outcome, boots) = count_boots(&faults, 1);
         assert_eq!(boots, [2, 1, 1], "{kind}");
         assert_eq!(effects(&outcome, "crash_loop"), 0, "{kind}: the process was already down");
     }
@@ -63,11 +63,11 @@ fn rack_hosts_lose_power_and_restart_individually() {
     let mut records = BTreeSet::new();
     for seed in 0..4 {
         // First one plan entry per host, then one entry for two hosts.
-        let (outcome, boots) = booted(&fault("rack_power_loss", rest), seed);
+        let (outcome, boots) = count_boots(&fault("rack_power_loss", rest), seed);
         assert_eq!(boots, [2, 2, 2], "seed {seed}");
         assert!(effects(&outcome, "rack_power_loss") >= 3);
         let two = rest.replace("each", "n1,n3");
-        let (outcome, boots) = booted(&fault("rack_power_loss", &two), seed);
+        let (outcome, boots) = count_boots(&fault("rack_power_loss", &two), seed);
         assert_eq!(boots, [2, 1, 2], "seed {seed}");
         let fired = &outcome.fired[0];
         let hosts: BTreeSet<&str> = fired.survivors.iter().map(|(h, _)| h.as_str()).collect();
@@ -80,14 +80,14 @@ fn rack_hosts_lose_power_and_restart_individually() {
 #[test]
 fn rack_hosts_restart_by_the_end_of_the_fault() {
     let rest = "on=n1,n2 when=100ms lasts=200ms back=10s";
-    assert_eq!(booted(&fault("rack_power_loss", rest), 3).1, [2, 2, 1]);
+    assert_eq!(count_boots(&fault("rack_power_loss", rest), 3).1, [2, 2, 1]);
 }
 
 // Tasks.
 
-async fn two_tasks(host: Host, told: Told<String>) -> std::io::Result<()> {
+async fn two_tasks(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
     let name = host.name().to_string();
-    told.lock().unwrap().push(name.clone());
+    recorder.lock().unwrap().push(name.clone());
     drop(host.thread("a").spawn("sleeps", std::future::pending::<()>()));
     let clock = host.clock();
     let works = async move {
@@ -99,37 +99,37 @@ async fn two_tasks(host: Host, told: Told<String>) -> std::io::Result<()> {
     std::future::pending().await
 }
 
-fn panicked(task: &str, lasts: &str) -> (Outcome, usize) {
-    let (registry, story) = telling(two_tasks);
+fn run_task_panic(task: &str, lasts: &str) -> (Outcome, usize) {
+    let (registry, history) = recording_registry(two_tasks);
     let rest = format!("on=n2 when=200ms lasts={lasts} task={task}");
     let outcome = outcome(registry, &fault("task_panic", &rest), 1);
-    let boots = told(&story).iter().filter(|n| *n == "n2").count();
+    let boots = recorded(&history).iter().filter(|n| *n == "n2").count();
     (outcome, boots)
 }
 
 #[test]
 fn task_panic_restarts_the_node() {
-    let (outcome, boots) = panicked("works", "100ms");
+    let (outcome, boots) = run_task_panic("works", "100ms");
     assert_eq!((effects(&outcome, "task_panic"), boots), (1, 2));
     // Nothing panics if the task is never polled or does not exist.
     for task in ["sleeps", "plays"] {
-        let (outcome, boots) = panicked(task, "100ms");
+        let (outcome, boots) = run_task_panic(task, "100ms");
         assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1), "{task}");
     }
 }
 
 #[test]
 fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
-    let (outcome, boots) = panicked("works", "1us");
+    let (outcome, boots) = run_task_panic("works", "1us");
     assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1));
 }
 
 // Clients.
 
-fn urged(faults: &str, seed: u64) -> (Outcome, Vec<Urged>) {
+fn sample_retry_hints(faults: &str, seed: u64) -> (Outcome, Vec<HintSample>) {
     URGED.with(|urged| urged.lock().unwrap().clear());
     let outcome = outcome(registry(|_, _| std::future::pending()), faults, seed);
-    (outcome, URGED.with(told))
+    (outcome, URGED.with(recorded))
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn retry_hint_applies_only_to_selected_clients_during_the_fault() {
     let mut shares = BTreeSet::new();
     for seed in 0..8 {
         let storm = fault("retry_storm", &format!("{rest} within=30ms"));
-        let (outcome, all) = urged(&storm, seed);
-        let hit: Vec<&Urged> = all.iter().filter(|u| u.2 != Urges::default()).collect();
+        let (outcome, all) = sample_retry_hints(&storm, seed);
+        let hit: Vec<&HintSample> = all.iter().filter(|u| u.2 != RetryHints::default()).collect();
         assert!(hit.iter().all(|u| (190..=510).contains(&u.1) && u.2.hurry == Some(ms(30))));
         let clients: BTreeSet<u64> = hit.iter().map(|u| u.0).collect();
         assert!(hit.len() >= 28 * clients.len(), "{} for {clients:?}", hit.len());
@@ -157,71 +157,74 @@ fn overlapping_retry_hints_end_independently() {
         line("retry_storm", "when=300ms lasts=100ms within=10ms"),
         line("ids_duplicated", "when=350ms lasts=400ms to=other after=3ms"),
     ];
-    let (_, all) = urged(&faults.concat(), 1);
+    let (_, all) = sample_retry_hints(&faults.concat(), 1);
     let at = |time| all.iter().find(|u| u.0 == 2 && u.1 == time).unwrap().2;
     let repeat = Some((ms(3), true));
-    assert_eq!(at(50), Urges::default());
-    assert_eq!(at(200), Urges { hurry: Some(ms(90)), repeat: None });
-    assert_eq!(at(380), Urges { hurry: Some(ms(10)), repeat });
-    assert_eq!(at(500), Urges { hurry: Some(ms(90)), repeat });
-    assert_eq!(at(700), Urges { hurry: None, repeat });
-    assert_eq!(at(800), Urges::default());
+    assert_eq!(at(50), RetryHints::default());
+    assert_eq!(at(200), RetryHints { hurry: Some(ms(90)), repeat: None });
+    assert_eq!(at(380), RetryHints { hurry: Some(ms(10)), repeat });
+    assert_eq!(at(500), RetryHints { hurry: Some(ms(90)), repeat });
+    assert_eq!(at(700), RetryHints { hurry: None, repeat });
+    assert_eq!(at(800), RetryHints::default());
 }
 
 // Triggers on disks.
 
 /// Repeatedly writes, fsyncs and renames. On n1, records each completed operation, and the file's
 /// length at boot.
-async fn syncs(host: Host, told: Told<(&'static str, u64)>) -> std::io::Result<()> {
+async fn fsync_and_rename(
+    host: Host,
+    recorder: Recorder<(&'static str, u64)>,
+) -> std::io::Result<()> {
     let disk = host.disk();
     let file = disk.open("data", OpenMode::CreateIfMissing).await?;
     let first = host.name() == "n1";
-    let tell = |what, n| told.lock().unwrap().extend(first.then_some((what, n)));
-    tell("boots", file.len().await?);
+    let record = |what, n| recorder.lock().unwrap().extend(first.then_some((what, n)));
+    record("boots", file.len().await?);
     disk.sync_dir().await?;
     for n in 1.. {
         file.append(CLASS, vec![3; 100].into()).await?;
         file.sync(CLASS).await?;
-        tell("synced", n);
+        record("synced", n);
         drop(disk.open("new", OpenMode::Fresh).await?);
         disk.rename("new", "old").await?;
-        tell("renamed", n);
+        record("renamed", n);
         disk.sync_dir().await?;
-        tell("dir_synced", n);
+        record("dir_synced", n);
         host.clock().sleep(ms(5)).await;
     }
     Ok(())
 }
 
-fn strikes(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
-    let (registry, story) = telling(syncs);
+fn power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
+    let (registry, history) = recording_registry(fsync_and_rename);
     let when = format!("when={{event=\"{event}\",on=\"n1\",nth={nth}}}");
     let line = fault("power_loss", &format!("on=there {when} lasts=50ms"));
     let outcome = outcome(registry, &line, 1);
     assert_eq!(outcome.fired.len(), 1);
     assert_eq!(outcome.fired[0].hosts, ["n1"]);
-    (outcome, told(&story))
+    (outcome, recorded(&history))
 }
 
 #[test]
 fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
     for nth in [1, 7, 30] {
-        let (_, story) = strikes("synced", nth);
-        let at = story.iter().rposition(|(what, _)| *what == "boots").unwrap();
-        let learned = story[..at].iter().filter(|(what, _)| *what == "synced").count() as u64;
+        let (_, history) = power_loss_after("synced", nth);
+        let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
+        let learned = history[..at].iter().filter(|(what, _)| *what == "synced").count() as u64;
         // Triggers count events from the start of the load phase, and the node has fsynced before
         // then.
-        assert_eq!(story[at].1, (learned + 1) * 100, "the node saw {learned} fsyncs complete");
-        assert_ne!(story[at - 1].0, "synced");
+        assert_eq!(history[at].1, (learned + 1) * 100, "the node saw {learned} fsyncs complete");
+        assert_ne!(history[at - 1].0, "synced");
     }
 }
 
 #[test]
 fn power_loss_on_rename_or_directory_fsync_precedes_the_next_step() {
     let before = |event| {
-        let (_, story) = strikes(event, 5);
-        let at = story.iter().rposition(|(what, _)| *what == "boots").unwrap();
-        story[at - 1].0
+        let (_, history) = power_loss_after(event, 5);
+        let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
+        history[at - 1].0
     };
     assert_eq!(before("renamed"), "renamed");
     assert_eq!(before("dir_synced"), "renamed");
@@ -247,17 +250,17 @@ power_loss on=there when={event="renamed",nth="1..100"} lasts=10ms..100ms
 "#;
 
 /// Returns the fired faults and the digest of a run, and of its replay from the saved plan.
-fn kept(lines: &str, seed: u64) -> [(String, String); 2] {
-    let registry = registry(bears);
-    let told = |o: &Outcome| {
+fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
+    let registry = registry(tolerant_node);
+    let summarise = |o: &Outcome| {
         let left: Vec<_> = o.fired.iter().map(|f| (&f.kind, &f.params, &f.survivors)).collect();
         (format!("{left:?}"), o.digest.clone())
     };
     let lines = faults("when=0ms..800ms", lines);
-    let drawn = outcome(registry, &lines, seed);
-    let scenario = WATCHED.scenario(registry, &lines);
-    let again = replayed(&scenario, registry, (&drawn, seed), 1);
-    [told(&drawn), told(&again)]
+    let original = outcome(registry, &lines, seed);
+    let scenario = SAMPLING_SCENARIO.scenario(registry, &lines);
+    let again = replay_saved_plan(&scenario, registry, (&original, seed), 1);
+    [summarise(&original), summarise(&again)]
 }
 
 #[test]
@@ -265,8 +268,8 @@ fn each_fault_alone_replays_to_the_same_digest() {
     let mut broken = Vec::new();
     for line in ALL.trim().lines() {
         let differs = |seed: &u64| {
-            let [drawn, again] = kept(line, *seed);
-            drawn != again
+            let [original, again] = run_and_replay(line, *seed);
+            original != again
         };
         let seeds: Vec<u64> = (0..6).filter(differs).collect();
         broken.extend((!seeds.is_empty()).then(|| format!("{seeds:?} {line}")));
@@ -279,8 +282,8 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let [drawn, again] = kept(ALL, seed);
-        prop_assert_eq!(&again.0, &drawn.0);
-        prop_assert_eq!(again.1, drawn.1);
+        let [original, again] = run_and_replay(ALL, seed);
+        prop_assert_eq!(&again.0, &original.0);
+        prop_assert_eq!(again.1, original.1);
     }
 }

@@ -8,52 +8,52 @@ use host::Style;
 use proptest::prelude::*;
 use seed::run::Options;
 
-use crate::bench::{self, WAITED, faults, passes, replayed};
-use crate::chatter::{ASKING, DATAGRAM, FAIR, Heard, SHORT, STREAM};
-use crate::chatter::{copies, effects, fault, heard, longest_gap, registry, sent_in, span};
+use crate::bench::{self, IDLE_SCENARIO, faults, replay_saved_plan, run_expecting_pass};
+use crate::chatter::{DATAGRAM, MAX_NORMAL_LATENCY, REQUEST_RESPONSE, Received, SHORT, STREAM};
+use crate::chatter::{copies, effects, fault, longest_gap, registry, run_traffic, sent_in, span};
 
 /// Without faults, no message is late, corrupt or duplicated.
 #[test]
 fn messages_arrive_normally_without_faults() {
-    for talk in [STREAM, SHORT, DATAGRAM] {
-        let (story, _) = heard(talk, 3, "", 1);
-        assert!(story.len() > 1_000, "{}", story.len());
-        assert!(story.iter().all(|h| h.whole && h.way() < FAIR));
-        assert!(copies(&story).values().all(|c| c.len() == 1));
+    for traffic in [STREAM, SHORT, DATAGRAM] {
+        let (received, _) = run_traffic(traffic, 3, "", 1);
+        assert!(received.len() > 1_000, "{}", received.len());
+        assert!(received.iter().all(|h| h.intact && h.latency() < MAX_NORMAL_LATENCY));
+        assert!(copies(&received).values().all(|c| c.len() == 1));
     }
 }
 
 #[test]
 fn datagrams_are_duplicated_during_the_fault() {
     let line = fault("frames_duplicated", "share=30% within=5ms");
-    let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
+    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
     let (begin, end) = span(&outcome);
-    let twice: Vec<Heard> =
-        copies(&story).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
+    let twice: Vec<Received> =
+        copies(&received).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
     assert_eq!(twice.len() as u64, effects(&outcome));
     assert!(twice.len() > 50, "{}", twice.len());
     assert!(twice.iter().all(|h| h.from == 1 || h.to == 1), "other hosts must be unaffected");
-    let during = |h: &Heard| h.sent + 1_000 > begin && h.sent < end + 1_000;
-    assert!(twice.iter().all(|h| during(h) && h.way() < 5_000 + FAIR));
+    let during = |h: &Received| h.sent + 1_000 > begin && h.sent < end + 1_000;
+    assert!(twice.iter().all(|h| during(h) && h.latency() < 5_000 + MAX_NORMAL_LATENCY));
 }
 
 #[test]
 fn start_of_a_stream_is_replayed_as_a_new_connection() {
     let line = fault("frames_duplicated", "share=50% within=60ms");
-    let (story, outcome) = heard(SHORT, 3, &line, 1);
-    let mut ghosts = 0;
-    for copies in copies(&story).into_values() {
+    let (received, outcome) = run_traffic(SHORT, 3, &line, 1);
+    let mut replayed_messages = 0;
+    for copies in copies(&received).into_values() {
         assert!(copies.len() <= 2, "{copies:?}");
         if let [first, again] = copies[..] {
             assert_ne!(first.accepted, again.accepted, "a stream must not contain duplicates");
-            ghosts += 1;
+            replayed_messages += 1;
         }
     }
-    assert!(ghosts > 50, "{ghosts}");
-    assert_eq!(ghosts, effects(&outcome));
+    assert!(replayed_messages > 50, "{replayed_messages}");
+    assert_eq!(replayed_messages, effects(&outcome));
     // Each accepted connection delivers its messages in order, starting with the first.
     let mut next = BTreeMap::new();
-    for h in &story {
+    for h in &received {
         let expected = next.entry((h.to, h.accepted)).or_insert(0);
         assert_eq!(h.number, *expected);
         *expected += 1;
@@ -65,36 +65,36 @@ fn start_of_a_stream_is_replayed_as_a_new_connection() {
 #[test]
 fn connection_with_a_response_is_not_replayed() {
     let line = fault("frames_duplicated", "share=100% within=60ms");
-    let (story, outcome) = heard(ASKING, 3, &line, 1);
-    assert!(story.len() > 500);
+    let (received, outcome) = run_traffic(REQUEST_RESPONSE, 3, &line, 1);
+    assert!(received.len() > 500);
     assert_eq!(effects(&outcome), 0);
-    assert!(copies(&story).values().all(|copies| copies.len() == 1));
+    assert!(copies(&received).values().all(|copies| copies.len() == 1));
 }
 
 #[test]
 fn datagrams_and_whole_streams_are_reordered() {
     let line = fault("frames_reordered", "share=40% by=60ms");
-    let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
-    let back = |a: &Heard, b: &Heard| b.number < a.number;
-    let pairs = |story: &[Heard], from, to, back: &dyn Fn(&Heard, &Heard) -> bool| {
-        let of: Vec<Heard> =
-            story.iter().filter(|h| (h.from, h.to) == (from, to)).copied().collect();
+    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
+    let back = |a: &Received, b: &Received| b.number < a.number;
+    let pairs = |received: &[Received], from, to, back: &dyn Fn(&Received, &Received) -> bool| {
+        let of: Vec<Received> =
+            received.iter().filter(|h| (h.from, h.to) == (from, to)).copied().collect();
         of.windows(2).filter(|w| back(&w[0], &w[1])).count()
     };
     assert!(effects(&outcome) > 50);
-    assert!(pairs(&story, 1, 2, &back) > 10);
-    assert!(pairs(&story, 2, 3, &back) < 4, "other hosts must be unaffected");
-    assert!(copies(&story).values().all(|c| c.len() == 1));
+    assert!(pairs(&received, 1, 2, &back) > 10);
+    assert!(pairs(&received, 2, 3, &back) < 4, "other hosts must be unaffected");
+    assert!(copies(&received).values().all(|c| c.len() == 1));
 
-    let (story, outcome) = heard(SHORT, 3, &line, 1);
+    let (received, outcome) = run_traffic(SHORT, 3, &line, 1);
     assert!(effects(&outcome) > 50);
-    let older = |a: &Heard, b: &Heard| b.dialled < a.dialled;
-    assert!(pairs(&story, 1, 2, &older) + pairs(&story, 2, 1, &older) > 5);
-    assert!(pairs(&story, 2, 3, &older) < 2);
+    let older = |a: &Received, b: &Received| b.connection < a.connection;
+    assert!(pairs(&received, 1, 2, &older) + pairs(&received, 2, 1, &older) > 5);
+    assert!(pairs(&received, 2, 3, &older) < 2);
     // All messages of a connection are delayed, but the delays do not accumulate.
-    assert!(story.iter().all(|h| h.way() <= 60_000 + FAIR));
+    assert!(received.iter().all(|h| h.latency() <= 60_000 + MAX_NORMAL_LATENCY));
     let mut last = BTreeMap::new();
-    for h in &story {
+    for h in &received {
         let before = last.insert((h.to, h.accepted), h.number);
         assert!(before.is_none_or(|before| before < h.number), "a stream is out of order: {h:?}");
     }
@@ -102,21 +102,24 @@ fn datagrams_and_whole_streams_are_reordered() {
 
 #[test]
 fn corruption_is_delivered_unless_a_checksum_catches_it() {
-    for (caught, talk) in [("0%", STREAM), ("0%", DATAGRAM), ("100%", STREAM), ("100%", DATAGRAM)] {
+    for (caught, traffic) in
+        [("0%", STREAM), ("0%", DATAGRAM), ("100%", STREAM), ("100%", DATAGRAM)]
+    {
         let line = fault("frames_corrupted", &format!("share=20% caught={caught} direction=out"));
-        let (story, outcome) = heard(talk, 3, &line, 3);
+        let (received, outcome) = run_traffic(traffic, 3, &line, 3);
         let (begin, end) = span(&outcome);
-        let damaged = story.iter().filter(|h| !h.whole).count() as u64;
+        let damaged = received.iter().filter(|h| !h.intact).count() as u64;
         let hit = effects(&outcome);
         assert!(hit > 20, "{hit}");
         if caught == "100%" {
             assert_eq!(damaged, 0);
-            let late = story.iter().filter(|h| h.way() > 150_000).count();
-            assert_eq!(late > 0, talk.style == Style::Stream, "only streams retransmit");
+            let late = received.iter().filter(|h| h.latency() > 150_000).count();
+            assert_eq!(late > 0, traffic.style == Style::Stream, "only streams retransmit");
         } else {
             assert_eq!(damaged, hit);
-            let hit = |h: &Heard| h.from == 1 && h.at >= begin && h.at < end + FAIR;
-            assert!(story.iter().all(|h| h.whole || hit(h)));
+            let hit =
+                |h: &Received| h.from == 1 && h.at >= begin && h.at < end + MAX_NORMAL_LATENCY;
+            assert!(received.iter().all(|h| h.intact || hit(h)));
         }
     }
 }
@@ -124,23 +127,23 @@ fn corruption_is_delivered_unless_a_checksum_catches_it() {
 #[test]
 fn links_flap_and_stay_up_afterwards() {
     let line = fault("link_flaps", "period=60ms down=50%");
-    let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
+    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
     assert!(effects(&outcome) > 100, "{}", effects(&outcome));
-    let at: Vec<u64> = story.iter().filter(|h| (h.from, h.to) == (1, 2)).map(|h| h.at).collect();
+    let at: Vec<u64> = received.iter().filter(|h| (h.from, h.to) == (1, 2)).map(|h| h.at).collect();
     let gaps = at.windows(2).filter(|w| w[1] - w[0] > 25_000).count();
     assert_eq!(gaps, 5);
-    assert!(longest_gap(&story, 1, 2) < 40_000);
-    assert!(longest_gap(&story, 2, 3) < 8_000);
+    assert!(longest_gap(&received, 1, 2) < 40_000);
+    assert!(longest_gap(&received, 2, 3) < 8_000);
     let (_, end) = span(&outcome);
     assert!(at.iter().any(|at| *at > end + 50_000));
 }
 
 #[test]
 fn only_the_bridge_reaches_both_halves() {
-    let (story, outcome) = heard(DATAGRAM, 5, &fault("network_bridge", ""), 1);
+    let (received, outcome) = run_traffic(DATAGRAM, 5, &fault("network_bridge", ""), 1);
     assert!(effects(&outcome) > 100);
     let span = span(&outcome);
-    let talks = |a, b| sent_in(&story, (a, b), span).next().is_some();
+    let talks = |a, b| sent_in(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     assert_eq!(reach(1), [2, 3, 4, 5]);
     for other in 2..=5 {
@@ -148,39 +151,40 @@ fn only_the_bridge_reaches_both_halves() {
         assert!(near.len() == 2 && near[0] == 1, "{other}: {near:?}");
         assert!(reach(near[1]).contains(&other));
     }
-    assert!((2..5).all(|b| longest_gap(&story, b, b + 1) < 310_000), "it heals");
+    assert!((2..5).all(|b| longest_gap(&received, b, b + 1) < 310_000), "it heals");
 }
 
 #[test]
 fn each_node_in_the_ring_reaches_two_neighbours() {
-    let (story, outcome) = heard(DATAGRAM, 5, &fault("network_ring", ""), 1);
+    let (received, outcome) = run_traffic(DATAGRAM, 5, &fault("network_ring", ""), 1);
     let span = span(&outcome);
-    let talks = |a, b| sent_in(&story, (a, b), span).next().is_some();
+    let talks = |a, b| sent_in(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     let all: Vec<Vec<u64>> = (1..=5).map(reach).collect();
     assert!(all.iter().all(|near| near.len() == 2), "{all:?}");
     assert!(all.iter().enumerate().all(|(i, near)| all.iter().skip(i + 1).all(|n| n != near)));
-    assert!((1..5).all(|b| longest_gap(&story, b, b + 1) < 310_000), "it heals");
+    assert!((1..5).all(|b| longest_gap(&received, b, b + 1) < 310_000), "it heals");
 }
 
 #[test]
 fn held_messages_arrive_together_and_none_is_lost() {
-    for talk in [STREAM, SHORT, DATAGRAM] {
-        let (story, outcome) = heard(talk, 3, &fault("link_holds", "direction=out"), 1);
+    for traffic in [STREAM, SHORT, DATAGRAM] {
+        let (received, outcome) = run_traffic(traffic, 3, &fault("link_holds", "direction=out"), 1);
         let (begin, end) = span(&outcome);
-        let during = sent_in(&story, (1, 2), (begin, end - 1_000));
+        let during = sent_in(&received, (1, 2), (begin, end - 1_000));
         let held: Vec<u64> = during.map(|h| h.at).collect();
         assert!(held.iter().all(|at| *at >= end && *at < end + 5_000), "{held:?}");
         assert!(effects(&outcome) >= 2 * held.len() as u64);
         // No connection can be opened during the fault, so only the first short connection is held.
-        assert!(held.len() > if talk.frames == 10 { 0 } else { 100 }, "{}", held.len());
-        let one_way = talk.frames < u64::MAX || longest_gap(&story, 2, 1) < 8_000;
+        assert!(held.len() > if traffic.frames == 10 { 0 } else { 100 }, "{}", held.len());
+        let one_way = traffic.frames < u64::MAX || longest_gap(&received, 2, 1) < 8_000;
         assert!(one_way, "the other direction must be unaffected");
-        for copies in copies(&story).values() {
+        for copies in copies(&received).values() {
             assert_eq!(copies.len(), 1);
         }
-        let numbers = |of: &Heard| (of.from, of.to, of.dialled) == (1, 2, story[0].dialled);
-        let mut seen: Vec<u64> = story.iter().filter(|h| numbers(h)).map(|h| h.number).collect();
+        let numbers =
+            |of: &Received| (of.from, of.to, of.connection) == (1, 2, received[0].connection);
+        let mut seen: Vec<u64> = received.iter().filter(|h| numbers(h)).map(|h| h.number).collect();
         seen.sort_unstable();
         assert!(seen.windows(2).all(|w| w[1] == w[0] + 1), "a message was lost");
     }
@@ -188,85 +192,95 @@ fn held_messages_arrive_together_and_none_is_lost() {
 
 #[test]
 fn half_open_blocks_existing_connections_but_not_new_ones() {
-    let (story, outcome) = heard(STREAM, 3, &fault("link_half_open", ""), 1);
+    let (received, outcome) = run_traffic(STREAM, 3, &fault("link_half_open", ""), 1);
     let (begin, end) = span(&outcome);
     assert!(effects(&outcome) > 100);
-    let quiet = |h: &&Heard| h.at > begin + FAIR && h.at < end && (h.from == 1 || h.to == 1);
-    assert_eq!(story.iter().find(quiet), None);
-    assert!(story.iter().any(|h| h.from == 1 && h.at > end), "the connection must recover");
-    let (story, outcome) = heard(SHORT, 3, &fault("link_half_open", ""), 1);
+    let quiet = |h: &&Received| {
+        h.at > begin + MAX_NORMAL_LATENCY && h.at < end && (h.from == 1 || h.to == 1)
+    };
+    assert_eq!(received.iter().find(quiet), None);
+    assert!(received.iter().any(|h| h.from == 1 && h.at > end), "the connection must recover");
+    let (received, outcome) = run_traffic(SHORT, 3, &fault("link_half_open", ""), 1);
     let (begin, end) = span(&outcome);
-    let during = sent_in(&story, (1, 2), (begin + 60_000, end));
+    let during = sent_in(&received, (1, 2), (begin + 60_000, end));
     assert!(during.filter(|h| h.at < end).count() > 50, "new connections must deliver messages");
 }
 
 #[test]
 fn a_grey_link_is_slow_one_way() {
     let line = fault("link_grey", "factor=200 loss=10% direction=out");
-    let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
+    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
     let span = span(&outcome);
-    let usual = sent_in(&story, (2, 1), span).map(Heard::way).max().unwrap();
-    let grey: Vec<u64> = sent_in(&story, (1, 2), span).map(Heard::way).collect();
+    let usual = sent_in(&received, (2, 1), span).map(Received::latency).max().unwrap();
+    let grey: Vec<u64> = sent_in(&received, (1, 2), span).map(Received::latency).collect();
     assert!(grey.iter().all(|us| *us > 8 * usual), "{usual} {grey:?}");
-    let sent = sent_in(&story, (2, 1), span).count();
+    let sent = sent_in(&received, (2, 1), span).count();
     assert!(grey.len() < sent && grey.len() > sent / 2, "{} of {sent}", grey.len());
     assert!(effects(&outcome) > grey.len() as u64);
-    let after = story.iter().filter(|h| h.sent > span.1 + 1_000);
-    assert!(after.map(Heard::way).max().unwrap() < FAIR, "latency must return to normal");
+    let after = received.iter().filter(|h| h.sent > span.1 + 1_000);
+    assert!(
+        after.map(Received::latency).max().unwrap() < MAX_NORMAL_LATENCY,
+        "latency must return to normal"
+    );
 }
 
 #[test]
 fn only_messages_of_one_class_are_dropped() {
-    for talk in [STREAM, DATAGRAM] {
+    for traffic in [STREAM, DATAGRAM] {
         let line = fault("class_lossy", "class=odd direction=in");
-        let (story, outcome) = heard(talk, 3, &line, 1);
+        let (received, outcome) = run_traffic(traffic, 3, &line, 1);
         let span = span(&outcome);
-        assert_eq!(sent_in(&story, (2, 1), span).find(|h| h.number % 2 == 1), None);
-        let even = sent_in(&story, (2, 1), span).count();
+        assert_eq!(sent_in(&received, (2, 1), span).find(|h| h.number % 2 == 1), None);
+        let even = sent_in(&received, (2, 1), span).count();
         assert!(even > 50, "{even}");
         assert!(
-            sent_in(&story, (1, 2), span).any(|h| h.number % 2 == 1),
+            sent_in(&received, (1, 2), span).any(|h| h.number % 2 == 1),
             "the other direction must be unaffected"
         );
         assert!(effects(&outcome).abs_diff(2 * even as u64) < 10, "{}", effects(&outcome));
         assert!(
-            story.iter().any(|h| (h.from, h.to) == (2, 1) && h.number % 2 == 1 && h.sent > span.1)
+            received
+                .iter()
+                .any(|h| (h.from, h.to) == (2, 1) && h.number % 2 == 1 && h.sent > span.1)
         );
     }
-    let nobody = fault("class_lossy", "class=nobody");
-    assert_eq!(effects(&heard(STREAM, 3, &nobody, 1).1), 0);
+    let unused_class = fault("class_lossy", "class=nobody");
+    assert_eq!(effects(&run_traffic(STREAM, 3, &unused_class, 1).1), 0);
 }
 
 #[test]
 fn connections_are_reset_once_or_repeatedly() {
-    let dialled = |story: &[Heard]| -> BTreeSet<(u64, u64, u64)> {
-        let here = story.iter().filter(|h| h.from == 1 || h.to == 1);
-        here.map(|h| (h.from, h.to, h.dialled)).collect()
+    let connections = |received: &[Received]| -> BTreeSet<(u64, u64, u64)> {
+        let here = received.iter().filter(|h| h.from == 1 || h.to == 1);
+        here.map(|h| (h.from, h.to, h.connection)).collect()
     };
-    let (story, outcome) = heard(STREAM, 3, &fault("connection_reset", ""), 1);
-    assert_eq!((dialled(&story).len(), effects(&outcome)), (8, 4));
+    let (received, outcome) = run_traffic(STREAM, 3, &fault("connection_reset", ""), 1);
+    assert_eq!((connections(&received).len(), effects(&outcome)), (8, 4));
     let line = fault("connection_reset", "every=100ms direction=out");
-    let (story, outcome) = heard(STREAM, 3, &line, 1);
-    assert_eq!((dialled(&story).len(), effects(&outcome)), (2 + 8, 6));
-    let (story, outcome) = heard(STREAM, 3, &fault("connection_reset", "share=0%"), 1);
-    assert_eq!((dialled(&story).len(), effects(&outcome)), (4, 0));
+    let (received, outcome) = run_traffic(STREAM, 3, &line, 1);
+    assert_eq!((connections(&received).len(), effects(&outcome)), (2 + 8, 6));
+    let (received, outcome) = run_traffic(STREAM, 3, &fault("connection_reset", "share=0%"), 1);
+    assert_eq!((connections(&received).len(), effects(&outcome)), (4, 0));
 }
 
 #[test]
 fn slow_reader_delays_messages_and_eventually_reads_all() {
-    let (story, outcome) = heard(STREAM, 3, &fault("reader_slow", "rate=0B/s"), 1);
+    let (received, outcome) = run_traffic(STREAM, 3, &fault("reader_slow", "rate=0B/s"), 1);
     let (begin, end) = span(&outcome);
-    let quiet = |h: &&Heard| h.to == 1 && h.at > begin + FAIR && h.at < end;
-    assert_eq!(story.iter().find(quiet), None);
-    assert!(sent_in(&story, (2, 1), (begin, end)).count() > 100, "delayed messages must be read");
-    assert!(longest_gap(&story, 1, 2) < 8_000, "the slow reader must keep sending");
+    let quiet = |h: &&Received| h.to == 1 && h.at > begin + MAX_NORMAL_LATENCY && h.at < end;
+    assert_eq!(received.iter().find(quiet), None);
+    assert!(
+        sent_in(&received, (2, 1), (begin, end)).count() > 100,
+        "delayed messages must be read"
+    );
+    assert!(longest_gap(&received, 1, 2) < 8_000, "the slow reader must keep sending");
     assert!(effects(&outcome) > 200);
     // Two senders, each sending 64 bytes every 2 ms, total 64 KB/s.
-    let (story, outcome) = heard(STREAM, 3, &fault("reader_slow", "rate=32KB/s"), 1);
+    let (received, outcome) = run_traffic(STREAM, 3, &fault("reader_slow", "rate=32KB/s"), 1);
     let (begin, end) = span(&outcome);
-    let read = story.iter().filter(|h| h.to == 1 && h.at > begin && h.at < end).count();
+    let read = received.iter().filter(|h| h.to == 1 && h.at > begin && h.at < end).count();
     assert!((130..=160).contains(&read), "{read} frames of 64 bytes in 300 ms");
-    assert!(copies(&story).values().all(|c| c.len() == 1));
+    assert!(copies(&received).values().all(|c| c.len() == 1));
 }
 
 /// After two nested or partly overlapping faults of one kind have ended, the network is back to
@@ -294,11 +308,12 @@ fn network_recovers_after_overlapping_faults() {
         };
         for (a, b) in [((50, 200), (100, 50)), ((50, 100), (100, 150))] {
             let faults = format!("{}{}", line(a.0, a.1), line(b.0, b.1));
-            let (story, outcome) = heard(DATAGRAM, 3, &faults, 2);
+            let (received, outcome) = run_traffic(DATAGRAM, 3, &faults, 2);
             let over = span(&outcome).0 + 200_000;
-            let after: Vec<&Heard> = story.iter().filter(|h| h.sent > over + FAIR).collect();
+            let after: Vec<&Received> =
+                received.iter().filter(|h| h.sent > over + MAX_NORMAL_LATENCY).collect();
             assert!(after.len() > 500, "{kind}: {}", after.len());
-            assert!(after.iter().all(|h| h.whole && h.way() < FAIR), "{kind}");
+            assert!(after.iter().all(|h| h.intact && h.latency() < MAX_NORMAL_LATENCY), "{kind}");
             let mut of: BTreeMap<(u64, u64), Vec<u64>> = BTreeMap::new();
             after.iter().for_each(|h| of.entry((h.from, h.to)).or_default().push(h.number));
             assert_eq!(of.len(), 6, "{kind}: a link delivers nothing");
@@ -335,9 +350,9 @@ proptest! {
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let lines = faults("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL);
         let (registry, _) = registry(SHORT);
-        let scenario = WAITED.scenario(registry, &lines);
-        let drawn = passes(&scenario, registry, &Options::seed(seed));
-        let again = replayed(&scenario, registry, (&drawn, seed), 12);
+        let scenario = IDLE_SCENARIO.scenario(registry, &lines);
+        let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
+        let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 12);
         prop_assert_eq!(effects(&again), effects(&drawn));
         prop_assert_eq!(again.digest, drawn.digest);
     }

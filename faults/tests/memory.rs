@@ -13,7 +13,8 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 
 use crate::bench::{
-    Told, Toy, WATCHED, fault, faults, ms, passes, registry, replayed, telling, told,
+    Recorder, SAMPLING_SCENARIO, TestScenario, fault, faults, ms, recorded, recording_registry,
+    registry, replay_saved_plan, run_expecting_pass,
 };
 
 const MB: u64 = 1_000_000;
@@ -32,8 +33,8 @@ const DOTNET: &[(&str, &str)] = &[
     ("cost.toy.base", "20ms"),
 ];
 
-fn machine<'a>(constants: &'a [(&'a str, &'a str)]) -> Toy<'a> {
-    Toy { times: "duration = \"2s\"\nsettle = \"300ms\"", constants, ..WATCHED }
+fn machine<'a>(constants: &'a [(&'a str, &'a str)]) -> TestScenario<'a> {
+    TestScenario { times: "duration = \"2s\"\nsettle = \"300ms\"", constants, ..SAMPLING_SCENARIO }
 }
 
 fn outcome(
@@ -43,46 +44,46 @@ fn outcome(
     seed: u64,
 ) -> Outcome {
     let options = Options { trace: Trace::Full, ..Options::seed(seed) };
-    passes(&machine(constants).scenario(registry, faults), registry, &options)
+    run_expecting_pass(&machine(constants).scenario(registry, faults), registry, &options)
 }
 
-fn lines<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a Line> {
+fn events<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a Line> {
     outcome.trace.iter().filter(|line| line.host == host && line.word == word).collect()
 }
 
 /// Records of (host, activity, value). The value is a duration in microseconds, or a memory size in
 /// bytes.
-type Story = Told<(String, &'static str, u64)>;
+type Samples = Recorder<(String, &'static str, u64)>;
 
-fn tell(story: &Story, host: &Host, what: &'static str, from: Mono) {
+fn record_duration(samples: &Samples, host: &Host, what: &'static str, from: Mono) {
     let took = host.clock().now().since(from).as_micros() as u64;
-    story.lock().unwrap().push((host.name().to_string(), what, took));
+    samples.lock().unwrap().push((host.name().to_string(), what, took));
 }
 
-fn spans(story: &Story, host: &str, what: &str) -> Vec<u64> {
-    let of = told(story).into_iter().filter(|s| s.0 == host && s.1 == what);
+fn values(samples: &Samples, host: &str, what: &str) -> Vec<u64> {
+    let of = recorded(samples).into_iter().filter(|s| s.0 == host && s.1 == what);
     of.map(|s| s.2).collect()
 }
 
 /// Spawns two threads: a heartbeat every 5 ms, and a worker that repeatedly runs 20 ms jobs.
-fn lives(host: &Host, story: &Story) {
+fn spawn_background_tasks(host: &Host, samples: &Samples) {
     let own = host.clone();
-    let tells = story.clone();
+    let task_samples = samples.clone();
     drop(host.thread("heart").spawn("beats", async move {
         loop {
             let from = own.clock().now();
             own.clock().sleep(ms(5)).await;
-            tell(&tells, &own, "beat", from);
+            record_duration(&task_samples, &own, "beat", from);
         }
     }));
     let own = host.clone();
-    let tells = story.clone();
+    let task_samples = samples.clone();
     let thread = host.thread("worker");
     drop(host.thread("worker").spawn("works", async move {
         loop {
             let from = own.clock().now();
             thread.run(Work { kind: "toy", bytes: 0 }, || ()).await;
-            tell(&tells, &own, "work", from);
+            record_duration(&task_samples, &own, "work", from);
             own.clock().sleep(ms(1)).await;
         }
     }));
@@ -100,8 +101,8 @@ enum Buffers {
 }
 
 /// n1 serves a request every 5 ms. All hosts run the heartbeat and the worker.
-async fn serves(host: Host, buffers: Buffers, story: Story) -> std::io::Result<()> {
-    lives(&host, &story);
+async fn server(host: Host, buffers: Buffers, samples: Samples) -> std::io::Result<()> {
+    spawn_background_tasks(&host, &samples);
     let memory = host.memory();
     let _pool = memory.claim("pool", MB)?;
     for n in 1.. {
@@ -115,59 +116,60 @@ async fn serves(host: Host, buffers: Buffers, story: Story) -> std::io::Result<(
         if buffers == Buffers::Collected && n % 10 == 0 {
             memory.collect().await;
         }
-        story.lock().unwrap().push(("n1".into(), "held", memory.used()));
+        samples.lock().unwrap().push(("n1".into(), "held", memory.used()));
     }
     Ok(())
 }
 
-fn served(buffers: Buffers, faults: &str) -> (Outcome, Story) {
-    let (registry, story) = telling(move |host, story| serves(host, buffers, story));
-    (outcome(registry, DOTNET, faults, 1), story)
+fn run_server(buffers: Buffers, faults: &str) -> (Outcome, Samples) {
+    let (registry, samples) =
+        recording_registry(move |host, samples| server(host, buffers, samples));
+    (outcome(registry, DOTNET, faults, 1), samples)
 }
 
 #[test]
 fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
-    let (outcome, story) = served(Buffers::Fresh, "");
-    let collections = lines(&outcome, "n1", "collected");
+    let (outcome, samples) = run_server(Buffers::Fresh, "");
+    let collections = events(&outcome, "n1", "collected");
     assert!(collections.len() >= 3, "{collections:?}");
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
-    let said = "took 185.000 ms, 45000000 bytes freed, 5000000 left";
-    assert!(collections[0].text.contains(said), "{}", collections[0].text);
+    let expected = "took 185.000 ms, 45000000 bytes freed, 5000000 left";
+    assert!(collections[0].text.contains(expected), "{}", collections[0].text);
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
-    assert_eq!(late(spans(&story, "n1", "beat")), collections.len());
-    let works = spans(&story, "n1", "work");
+    assert_eq!(late(values(&samples, "n1", "beat")), collections.len());
+    let works = values(&samples, "n1", "work");
     // A job in progress keeps its progress and takes longer by the pause. If the worker is idle
     // when the pause starts, no job is prolonged.
     let plain = 19_990..=20_010;
     let longer = 204_980..=205_010;
     assert!(works.iter().all(|us| plain.contains(us) || longer.contains(us)), "{works:?}");
     assert!((1..=collections.len()).contains(&late(works)));
-    assert!(spans(&story, "n2", "beat").iter().all(|us| *us < 6_000));
-    assert!(spans(&story, "n2", "work").iter().all(|us| *us < 21_000));
-    assert!(lines(&outcome, "n2", "collected").is_empty());
+    assert!(values(&samples, "n2", "beat").iter().all(|us| *us < 6_000));
+    assert!(values(&samples, "n2", "work").iter().all(|us| *us < 21_000));
+    assert!(events(&outcome, "n2", "collected").is_empty());
 }
 
 #[test]
 fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
-    let (_, ill) = served(Buffers::Fresh, "");
-    let (pooled, well) = served(Buffers::Pooled, "");
-    assert!(lines(&pooled, "n1", "collected").is_empty());
-    let most = |story: &Story, what| spans(story, "n1", what).into_iter().max().unwrap();
-    assert_eq!(most(&well, "held"), 5 * MB);
-    assert!(most(&well, "beat") < 6_000);
-    let (often, tidy) = served(Buffers::Collected, "");
-    assert!(lines(&often, "n1", "collected").len() > 10);
-    assert!(most(&tidy, "held") <= 15 * MB && most(&ill, "held") > 45 * MB);
-    assert!(most(&tidy, "beat") < 60_000 && most(&ill, "beat") > 185_000);
+    let (_, fresh_samples) = run_server(Buffers::Fresh, "");
+    let (pooled, pooled_samples) = run_server(Buffers::Pooled, "");
+    assert!(events(&pooled, "n1", "collected").is_empty());
+    let max = |samples: &Samples, what| values(samples, "n1", what).into_iter().max().unwrap();
+    assert_eq!(max(&pooled_samples, "held"), 5 * MB);
+    assert!(max(&pooled_samples, "beat") < 6_000);
+    let (often, collected_samples) = run_server(Buffers::Collected, "");
+    assert!(events(&often, "n1", "collected").len() > 10);
+    assert!(max(&collected_samples, "held") <= 15 * MB && max(&fresh_samples, "held") > 45 * MB);
+    assert!(max(&collected_samples, "beat") < 60_000 && max(&fresh_samples, "beat") > 185_000);
 }
 
 /// Finds a collection on n1 during the load phase of a run without faults. Returns its index, its
 /// end time (ns), and the time 85 ms before its end, in milliseconds since the load phase began at
 /// 1 s.
 fn collection_under_load() -> (usize, u64, u64) {
-    let (plain, _) = served(Buffers::Fresh, "");
-    let ends: Vec<u64> = lines(&plain, "n1", "collected").iter().map(|line| line.at).collect();
+    let (plain, _) = run_server(Buffers::Fresh, "");
+    let ends: Vec<u64> = events(&plain, "n1", "collected").iter().map(|line| line.at).collect();
     let which = ends.iter().position(|at| *at > 1_200_000_000).expect("a collection");
     (which, ends[which], ends[which] / 1_000_000 - 1_000 - 85)
 }
@@ -176,16 +178,16 @@ fn collection_under_load() -> (usize, u64, u64) {
 fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
     let (which, end, at) = collection_under_load();
     let pause = fault("pause", &format!("on=n1 when={at}ms lasts=300ms"));
-    let (paused, story) = served(Buffers::Fresh, &pause);
-    let again = lines(&paused, "n1", "collected")[which];
+    let (paused, samples) = run_server(Buffers::Fresh, &pause);
+    let again = events(&paused, "n1", "collected")[which];
     // The executor's clock ticks a little with every poll.
     assert!((again.at - end).abs_diff(300_000_000) < 10_000, "{} after {end}", again.at);
     assert!(again.text.contains("took 185.000 ms"), "{}", again.text);
-    let beats = spans(&story, "n1", "beat");
+    let beats = values(&samples, "n1", "beat");
     assert!(beats.iter().any(|us| (485_000..492_000).contains(us)), "{beats:?}");
     // The timeline marks n1 as already paused when the fault starts, and n2 as running.
-    let struck = paused.trace.iter().find(|line| line.word == "fault").expect("a fault");
-    assert_eq!(struck.marks, ['~', '.', '.']);
+    let fault_event = paused.trace.iter().find(|line| line.word == "fault").expect("a fault");
+    assert_eq!(fault_event.marks, ['~', '.', '.']);
 }
 
 #[test]
@@ -193,19 +195,19 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
     let (which, _, at) = collection_under_load();
     for kind in ["crash", "power_loss"] {
         let rest = format!("on=n1 when={at}ms lasts=20ms");
-        let (crashed, story) = served(Buffers::Fresh, &fault(kind, &rest));
-        let after = lines(&crashed, "n1", "collected");
+        let (crashed, samples) = run_server(Buffers::Fresh, &fault(kind, &rest));
+        let after = events(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
         assert!(next.text.contains("45000000 bytes freed"), "{kind}: {after:?}");
-        let works = spans(&story, "n1", "work");
+        let works = values(&samples, "n1", "work");
         assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
     }
 }
 
 #[test]
 fn oversized_allocation_fails_and_the_node_continues() {
-    let node = |host: Host, story: Story| async move {
+    let node = |host: Host, samples: Samples| async move {
         let memory = host.memory();
         let refused = |outcome: std::io::Result<host::Reservation>| {
             outcome.err().map(|why| why.kind()) == Some(ErrorKind::OutOfMemory)
@@ -216,14 +218,14 @@ fn oversized_allocation_fails_and_the_node_continues() {
         assert!(table.set(120 * MB).is_err() && table.bytes() == 50 * MB);
         table.set(10 * MB)?;
         drop(memory.claim("image", 50 * MB)?);
-        story.lock().unwrap().push((host.name().into(), "done", memory.used()));
+        samples.lock().unwrap().push((host.name().into(), "done", memory.used()));
         std::future::pending::<()>().await;
         Ok(())
     };
-    let (registry, story) = telling(node);
+    let (registry, samples) = recording_registry(node);
     let outcome = outcome(registry, DOTNET, "", 1);
-    assert_eq!(spans(&story, "n1", "done"), [64 * MB]);
-    assert!(lines(&outcome, "n1", "out_of_memory").is_empty());
+    assert_eq!(values(&samples, "n1", "done"), [64 * MB]);
+    assert!(events(&outcome, "n1", "out_of_memory").is_empty());
 }
 
 #[test]
@@ -239,22 +241,22 @@ fn node_that_exits_on_a_failed_allocation_is_restarted() {
     let mut constants = DOTNET.to_vec();
     constants.push(("memory_heap_limit", "20MB"));
     let outcome = outcome(registry(node), &constants, "", 1);
-    let boots = lines(&outcome, "n1", "booted");
-    let ends = lines(&outcome, "n1", "exited");
+    let boots = events(&outcome, "n1", "booted");
+    let ends = events(&outcome, "n1", "exited");
     assert!(boots.len() >= 2 && ends.len() >= 2, "{boots:?} {ends:?}");
     assert!(ends[0].text.contains("do not fit"), "{}", ends[0].text);
 }
 
 /// Grows by 1 MB every 10 ms, and records how far it gets after an allocation fails.
-async fn grows(host: Host, story: Story) -> std::io::Result<()> {
-    struct Ends(Story);
-    impl Drop for Ends {
+async fn growing_node(host: Host, samples: Samples) -> std::io::Result<()> {
+    struct DropGuard(Samples);
+    impl Drop for DropGuard {
         fn drop(&mut self) {
             self.0.lock().unwrap().push(("n1".into(), "dropped", 0));
         }
     }
     let clock = host.clock();
-    let guard = Ends(story.clone());
+    let guard = DropGuard(samples.clone());
     drop(host.thread("other").spawn("bystander", async move {
         let _guard = guard;
         loop {
@@ -265,9 +267,9 @@ async fn grows(host: Host, story: Story) -> std::io::Result<()> {
     loop {
         host.clock().sleep(ms(10)).await;
         if host.name() == "n1" && table.set(table.bytes() + MB).is_err() {
-            story.lock().unwrap().push(("n1".into(), "still uses", host.memory().used()));
+            samples.lock().unwrap().push(("n1".into(), "still uses", host.memory().used()));
             let _ = host.disk().open("late", host::OpenMode::Fresh).await;
-            story.lock().unwrap().push(("n1".into(), "lives on", 0));
+            samples.lock().unwrap().push(("n1".into(), "lives on", 0));
         }
     }
 }
@@ -281,19 +283,19 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
         ("dotnet_server", &[("memory_collector", "dotnet_server"), ("memory_limit", "30MB")]),
     ];
     for (name, constants) in limits {
-        let (registry, story) = telling(grows);
+        let (registry, samples) = recording_registry(growing_node);
         let outcome = outcome(registry, constants, "", 1);
-        let ended = lines(&outcome, "n1", "out_of_memory");
-        let boots = lines(&outcome, "n1", "booted");
+        let ended = events(&outcome, "n1", "out_of_memory");
+        let boots = events(&outcome, "n1", "booted");
         assert!(ended.len() >= 2 && boots.len() >= 2, "{name}: {ended:?}");
         assert!(ended[0].text.contains("it held 31000000 bytes"), "{name}: {}", ended[0].text);
         assert_eq!(ended[0].marks[0], '#', "{name}");
         let down = boots[1].at - ended[0].at;
         assert!(down.abs_diff(1_000_000_000) < 10_000, "{name}: {down}");
-        assert_eq!(spans(&story, "n1", "still uses").first(), Some(&0), "{name}");
-        assert_eq!(spans(&story, "n1", "lives on"), [0; 0], "{name}");
-        assert!(spans(&story, "n1", "dropped").len() >= ended.len(), "{name}");
-        assert!(lines(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
+        assert_eq!(values(&samples, "n1", "still uses").first(), Some(&0), "{name}");
+        assert_eq!(values(&samples, "n1", "lives on"), [0; 0], "{name}");
+        assert!(values(&samples, "n1", "dropped").len() >= ended.len(), "{name}");
+        assert!(events(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
     }
 }
 
@@ -304,8 +306,8 @@ cpu_steal when=0ms..1500ms lasts=10ms..400ms times=1..3
 "#;
 
 /// Retains some of its allocations, so that its process is occasionally killed.
-async fn hoards(host: Host) -> std::io::Result<()> {
-    lives(&host, &Story::default());
+async fn leaking_node(host: Host) -> std::io::Result<()> {
+    spawn_background_tasks(&host, &Samples::default());
     let memory = host.memory();
     let mut rng = host.rng("hoard", 0);
     let mut kept = Vec::new();
@@ -328,7 +330,7 @@ proptest! {
     fn memory_model_is_deterministic_and_replays(
         seed in 0u64..1_000_000, v8 in any::<bool>(),
     ) {
-        let registry = registry(|host, _| hoards(host));
+        let registry = registry(|host, _| leaking_node(host));
         let mut constants = DOTNET.to_vec();
         constants.push(("memory_young", "2MB"));
         constants.push(("memory_young_pause", "700us"));
@@ -337,10 +339,10 @@ proptest! {
             constants.push(("memory_collector", "v8"));
         }
         let scenario = machine(&constants).scenario(registry, &faults("", STORM));
-        let drawn = passes(&scenario, registry, &Options::seed(seed));
+        let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = run(&scenario, registry, &Options::seed(seed)).unwrap();
         prop_assert_eq!(&again.digest, &drawn.digest);
-        let replayed = replayed(&scenario, registry, (&drawn, seed), 1);
+        let replayed = replay_saved_plan(&scenario, registry, (&drawn, seed), 1);
         prop_assert_eq!(replayed.digest, drawn.digest);
     }
 }

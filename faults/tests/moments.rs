@@ -14,13 +14,13 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
-use crate::bench::{CLASS, Toy, WAITED, ms, passes, registry};
+use crate::bench::{CLASS, IDLE_SCENARIO, TestScenario, ms, registry, run_expecting_pass};
 
 /// The start of the load phase, in nanoseconds.
 const BOOT: Time = 1_000_000_000;
 
 /// Repeatedly writes, fsyncs and renames a file.
-async fn saves(host: Host) -> std::io::Result<()> {
+async fn save_loop(host: Host) -> std::io::Result<()> {
     let disk = host.disk();
     loop {
         let file = disk.open("new", OpenMode::CreateIfMissing).await?;
@@ -38,32 +38,32 @@ fn scenario(registry: &Registry, event: &str) -> Arc<Scenario> {
         "[[fault]]\nkind = \"crash\"\non = \"there\"\nlasts = \"100ms\"\n\
          when = {{ event = \"{event}\", nth = \"2..60\", after = \"0ms..1ms\" }}\n"
     );
-    Toy { times, ..WAITED }.scenario(registry, &crash)
+    TestScenario { times, ..IDLE_SCENARIO }.scenario(registry, &crash)
 }
 
 #[test]
 fn event_trigger_reproduces_a_timed_fault() {
-    let registry = registry(|host, _| saves(host));
+    let registry = registry(|host, _| save_loop(host));
     for (event, seed) in ["synced", "dir_synced", "renamed"].into_iter().zip(3..) {
         let scenario = scenario(registry, event);
         let replay = |plan: Plan, trace: Trace| -> Outcome {
             let options = Options { plan: Some(plan), trace, ..Options::seed(seed) };
-            passes(&scenario, registry, &options)
+            run_expecting_pass(&scenario, registry, &options)
         };
-        let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
-        assert!(drawn.moments.is_empty(), "only a full trace records disk events");
-        let seen = replay(drawn.plan(), Trace::Full);
-        assert_eq!(seen.digest, drawn.digest, "tracing must not change the run");
-        let line = &seen.fired[0];
-        let when = waited(&seen, line, BOOT).expect("a disk event precedes the fault");
+        let original = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        assert!(original.moments.is_empty(), "only a full trace records disk events");
+        let traced = replay(original.plan(), Trace::Full);
+        assert_eq!(traced.digest, original.digest, "tracing must not change the run");
+        let line = &traced.fired[0];
+        let when = waited(&traced, line, BOOT).expect("a disk event precedes the fault");
         let with = |when: When| {
-            let mut plan = drawn.plan();
+            let mut plan = original.plan();
             plan.exact[0].when = Some(when);
             replay(plan, Trace::Off)
         };
         let waits = with(when.clone());
         assert_eq!(waits.fired[0].at, line.at, "{event}: {when:?}");
-        assert_eq!(waits.digest, drawn.digest, "{event}: {when:?}");
+        assert_eq!(waits.digest, original.digest, "{event}: {when:?}");
         let When::Event { word, on, nth, after } = when else { panic!("no event: {when:?}") };
         assert_eq!((word.as_str(), on.as_ref()), (event, line.hosts.first()));
         let next = with(When::Event { word, on, nth: nth + 1, after });

@@ -3,14 +3,14 @@
 
 use seed::outcome::Outcome;
 
-use crate::bench::{Asked, effects, fault, outcome, talker, telling, told};
+use crate::bench::{Timing, echo_and_fsync, effects, fault, outcome, recorded, recording_registry};
 
 /// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
-fn talks(faults: &str) -> (Outcome, Vec<Asked>) {
-    let (registry, story) = telling(talker);
+fn run_timed(faults: &str) -> (Outcome, Vec<Timing>) {
+    let (registry, timings) = recording_registry(echo_and_fsync);
     let outcome = outcome(registry, faults, 1);
     let in_ms = |(start, answer, sync)| (start / 1_000, answer / 1_000, sync / 1_000);
-    (outcome, told(&story).into_iter().map(in_ms).collect())
+    (outcome, recorded(&timings).into_iter().map(in_ms).collect())
 }
 
 fn at(on: &str, when: u64, lasts: u64, rest: &str) -> String {
@@ -18,21 +18,21 @@ fn at(on: &str, when: u64, lasts: u64, rest: &str) -> String {
 }
 
 /// Returns the round-trip times and the fsync times that exceed 50 ms.
-fn slow(story: &[Asked]) -> (Vec<u64>, Vec<u64>) {
+fn slow(timings: &[Timing]) -> (Vec<u64>, Vec<u64>) {
     let over = |took: u64| (took > 50).then_some(took);
-    let answers = story.iter().filter_map(|asked| over(asked.1)).collect();
-    (answers, story.iter().filter_map(|asked| over(asked.2)).collect())
+    let round_trips = timings.iter().filter_map(|asked| over(asked.1)).collect();
+    (round_trips, timings.iter().filter_map(|asked| over(asked.2)).collect())
 }
 
 #[test]
 fn disk_stall_blocks_one_fsync_and_then_recovers() {
-    let (outcome, story) = talks(&fault("disk_stall", &at("n1", 200, 300, "")));
-    let (answers, syncs) = slow(&story);
-    assert!(answers.is_empty(), "the network must be unaffected: {answers:?}");
+    let (outcome, timings) = run_timed(&fault("disk_stall", &at("n1", 200, 300, "")));
+    let (round_trips, syncs) = slow(&timings);
+    assert!(round_trips.is_empty(), "the network must be unaffected: {round_trips:?}");
     assert!(matches!(syncs[..], [took] if (290..=310).contains(&took)), "{syncs:?}");
     assert!(effects(&outcome, "disk_stall") >= 1);
-    let (outcome, story) = talks(&fault("disk_stall", &at("n3", 200, 300, "")));
-    assert_eq!(slow(&story), (vec![], vec![]), "another host's device");
+    let (outcome, timings) = run_timed(&fault("disk_stall", &at("n3", 200, 300, "")));
+    assert_eq!(slow(&timings), (vec![], vec![]), "another host's device");
     assert_eq!(effects(&outcome, "disk_stall"), 0, "n3 does not use its disk");
 }
 
@@ -41,8 +41,8 @@ fn stalls_that_overlap_end_with_the_last() {
     for (first, second) in [((200, 300), (400, 300)), ((200, 500), (300, 100))] {
         let one = fault("disk_stall", &at("n1", first.0, first.1, ""));
         let two = fault("disk_stall", &at("n1", second.0, second.1, ""));
-        let (outcome, story) = talks(&format!("{one}{two}"));
-        let (_, syncs) = slow(&story);
+        let (outcome, timings) = run_timed(&format!("{one}{two}"));
+        let (_, syncs) = slow(&timings);
         assert!(matches!(syncs[..], [took] if (490..=510).contains(&took)), "{syncs:?}");
         assert!(effects(&outcome, "disk_stall") >= 2, "each stall must count the blocked fsync");
     }
@@ -52,15 +52,18 @@ fn stalls_that_overlap_end_with_the_last() {
 fn a_partition_cuts_off_its_side_and_heals() {
     for direction in ["both", "out", "in"] {
         let rest = format!("direction={direction}");
-        let (outcome, story) = talks(&fault("network_partition", &at("n1", 200, 300, &rest)));
-        let (answers, syncs) = slow(&story);
+        let (outcome, timings) = run_timed(&fault("network_partition", &at("n1", 200, 300, &rest)));
+        let (round_trips, syncs) = slow(&timings);
         // A lost message is retransmitted after 200 ms, and again after a further 400 ms.
-        assert!(matches!(answers[..], [took] if (290..=800).contains(&took)), "{answers:?}");
-        assert!(syncs.is_empty() && story.last().unwrap().0 > 900, "{direction}: {story:?}");
+        assert!(
+            matches!(round_trips[..], [took] if (290..=800).contains(&took)),
+            "{round_trips:?}"
+        );
+        assert!(syncs.is_empty() && timings.last().unwrap().0 > 900, "{direction}: {timings:?}");
         assert!(effects(&outcome, "network_partition") >= 1, "{direction}");
     }
-    let (outcome, story) = talks(&fault("network_partition", &at("n3", 200, 300, "")));
-    assert_eq!(slow(&story), (vec![], vec![]), "n1 and n2 are on one side");
+    let (outcome, timings) = run_timed(&fault("network_partition", &at("n3", 200, 300, "")));
+    assert_eq!(slow(&timings), (vec![], vec![]), "n1 and n2 are on one side");
     assert_eq!(effects(&outcome, "network_partition"), 0, "n3 has no traffic");
 }
 
@@ -68,9 +71,9 @@ fn a_partition_cuts_off_its_side_and_heals() {
 fn partitions_that_overlap_heal_only_what_they_cut() {
     let one = fault("network_partition", &at("n1", 200, 300, "direction=in"));
     let two = fault("network_partition", &at("n1,n3", 400, 300, "direction=both"));
-    let (outcome, story) = talks(&format!("{one}{two}"));
-    let (answers, _) = slow(&story);
-    assert!(matches!(answers[..], [took] if (490..=1_200).contains(&took)), "{answers:?}");
-    assert!(story.last().unwrap().1 < 50, "the network must recover");
+    let (outcome, timings) = run_timed(&format!("{one}{two}"));
+    let (round_trips, _) = slow(&timings);
+    assert!(matches!(round_trips[..], [took] if (490..=1_200).contains(&took)), "{round_trips:?}");
+    assert!(timings.last().unwrap().1 < 50, "the network must recover");
     assert!(effects(&outcome, "network_partition") >= 1, "only one message is in flight at a time");
 }

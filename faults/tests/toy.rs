@@ -8,27 +8,27 @@ use seed::outcome::Outcome;
 use seed::registry::Registry;
 
 use crate::bench::{
-    CLASS, Told, Toy, WAITED, bears, effects, fault, faults, ms, registry, replayed, talker,
-    telling, told,
+    CLASS, IDLE_SCENARIO, Recorder, TestScenario, echo_and_fsync, effects, fault, faults, ms,
+    recorded, recording_registry, registry, replay_saved_plan, tolerant_node,
 };
 
 fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    WAITED.outcome(registry, faults, seed)
+    IDLE_SCENARIO.outcome(registry, faults, seed)
 }
 
 // stop
 
 /// A node that takes `shutdown_ms` to exit after a stop request. n1 records its boots and graceful
 /// exits.
-fn stopper(takes: u64) -> (&'static Registry, Told<&'static str>) {
-    let story = Told::default();
-    let tells = story.clone();
+fn stoppable_node(shutdown_ms: u64) -> (&'static Registry, Recorder<&'static str>) {
+    let history = Recorder::default();
+    let node_history = history.clone();
     let node = move |host: Host, _| {
-        let story = tells.clone();
+        let history = node_history.clone();
         async move {
             let first = host.name() == "n1";
-            let tell = |what| story.lock().unwrap().extend(first.then_some(what));
-            tell("boots");
+            let record = |what| history.lock().unwrap().extend(first.then_some(what));
+            record("boots");
             // Keep a timer pending, or the run is reported as a deadlock.
             let clock = host.clock();
             drop(host.thread("other").spawn("ticks", async move {
@@ -37,72 +37,72 @@ fn stopper(takes: u64) -> (&'static Registry, Told<&'static str>) {
                 }
             }));
             host.stopping().await;
-            host.clock().sleep(ms(takes)).await;
-            tell("ends");
+            host.clock().sleep(ms(shutdown_ms)).await;
+            record("ends");
             Ok(())
         }
     };
-    (registry(node), story)
+    (registry(node), history)
 }
 
 const STOP: &str = "on=n1 when=100ms lasts=200ms";
 
 #[test]
 fn a_stopped_node_is_booted_when_the_fault_ends() {
-    let (registry, story) = stopper(50);
+    let (registry, history) = stoppable_node(50);
     let outcome = outcome(registry, &fault("stop", STOP), 1);
-    assert_eq!(told(&story), ["boots", "ends", "boots"]);
+    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
     assert_eq!(effects(&outcome, "stop"), 1);
 }
 
 #[test]
 fn a_node_that_stops_slowly_is_booted_as_soon_as_it_has_ended() {
-    let (registry, story) = stopper(400);
+    let (registry, history) = stoppable_node(400);
     let outcome = outcome(registry, &fault("stop", STOP), 1);
-    assert_eq!(told(&story), ["boots", "ends", "boots"]);
+    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
     assert_eq!(effects(&outcome, "stop"), 1);
 }
 
 #[test]
 fn node_still_stopping_at_the_heal_is_restarted_afterwards() {
-    let (registry, story) = stopper(920);
+    let (registry, history) = stoppable_node(920);
     outcome(registry, &fault("stop", "on=n1 when=100ms"), 1);
-    assert_eq!(told(&story), ["boots", "ends", "boots"]);
+    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
 }
 
 #[test]
 fn stops_crashes_and_power_losses_nest() {
     for kind in ["crash", "power_loss", "stop"] {
         // The other fault is nested inside the stop, so the host stays down until the stop ends.
-        let (registry, story) = stopper(150);
+        let (registry, history) = stoppable_node(150);
         let inner = fault(kind, "on=n1 when=120ms lasts=50ms");
         let inside = outcome(registry, &format!("{}{inner}", fault("stop", STOP)), 1);
         let (ended, stops) = if kind == "stop" { (1, 1) } else { (0, 0) };
-        let story = told(&story);
-        assert_eq!(story.iter().filter(|s| **s == "ends").count(), ended, "{kind}: {story:?}");
-        assert_eq!(story.iter().filter(|s| **s == "boots").count(), 2, "{kind}: {story:?}");
+        let history = recorded(&history);
+        assert_eq!(history.iter().filter(|s| **s == "ends").count(), ended, "{kind}: {history:?}");
+        assert_eq!(history.iter().filter(|s| **s == "boots").count(), 2, "{kind}: {history:?}");
         assert_eq!(effects(&inside, "stop"), stops, "{kind}");
         // The other fault encloses the stop, so no stop request is sent and the outer fault
         // restarts the host.
-        let (registry, story) = stopper(0);
+        let (registry, history) = stoppable_node(0);
         let outer = fault(kind, "on=n1 when=50ms lasts=500ms");
         outcome(registry, &format!("{}{outer}", fault("stop", STOP)), 1);
-        let boots = told(&story).iter().filter(|s| **s == "boots").count();
-        assert_eq!(boots, 2, "{kind}: {:?}", told(&story));
+        let boots = recorded(&history).iter().filter(|s| **s == "boots").count();
+        assert_eq!(boots, 2, "{kind}: {:?}", recorded(&history));
     }
 }
 
 #[test]
 fn a_pause_delays_the_stop_and_nothing_is_lost() {
-    let (registry, story) = stopper(10);
+    let (registry, history) = stoppable_node(10);
     let pause = fault("pause", "on=n1 when=90ms lasts=400ms");
     outcome(registry, &format!("{}{pause}", fault("stop", STOP)), 1);
-    assert_eq!(told(&story), ["boots", "ends", "boots"]);
+    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
 }
 
 // disk_full
 
-async fn filler(host: Host, told: Told<(u64, bool)>) -> std::io::Result<()> {
+async fn filler(host: Host, recorder: Recorder<(u64, bool)>) -> std::io::Result<()> {
     let clock = host.clock();
     let start = clock.now();
     let file = host.disk().open("data", OpenMode::CreateIfMissing).await?;
@@ -124,7 +124,7 @@ async fn filler(host: Host, told: Told<(u64, bool)>) -> std::io::Result<()> {
             file.truncate(before).await?;
         }
         if host.name() == "n1" {
-            told.lock().unwrap().push((at, outcome.is_ok()));
+            recorder.lock().unwrap().push((at, outcome.is_ok()));
         }
         clock.sleep(ms(10)).await;
     }
@@ -132,25 +132,25 @@ async fn filler(host: Host, told: Told<(u64, bool)>) -> std::io::Result<()> {
 
 #[test]
 fn full_disk_rejects_writes_and_recovers() {
-    let (registry, story) = telling(filler);
+    let (registry, history) = recording_registry(filler);
     let first = fault("disk_full", "on=n1 when=300ms lasts=300ms");
     let second = "on=n1 when=500ms lasts=200ms leaves=3KB";
     let outcome = outcome(registry, &format!("{first}{}", fault("disk_full", second)), 1);
     let refused: Vec<u64> =
-        told(&story).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
+        recorded(&history).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
     assert_eq!(effects(&outcome, "disk_full"), refused.len() as u64);
     let first = refused[0];
     let last = refused[refused.len() - 1];
     // The node's times are offset from the load phase by the boot, so compare only their range.
     assert!(refused.len() > 20 && last - first < 410, "{refused:?}");
-    assert!(told(&story).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
+    assert!(recorded(&history).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
 }
 
 // Clocks.
 
 /// Repeatedly sleeps for 10 ms. The number of sleeps that finish in a given virtual time measures
 /// the clock's rate. No sleep may end early by its own clock.
-async fn sleeper(host: Host, told: Told<(String, u64, i64)>) -> std::io::Result<()> {
+async fn sleeper(host: Host, recorder: Recorder<(String, u64, i64)>) -> std::io::Result<()> {
     let clock = host.clock();
     let origin = (clock.now(), clock.wall());
     let mut rings = 0;
@@ -164,16 +164,16 @@ async fn sleeper(host: Host, told: Told<(String, u64, i64)>) -> std::io::Result<
         rings += 1;
         let mono = clock.now().since(origin.0).as_nanos() as i64;
         let wall = clock.wall().0 as i64 - origin.1.0 as i64;
-        told.lock().unwrap().push((host.name().to_string(), rings, wall - mono));
+        recorder.lock().unwrap().push((host.name().to_string(), rings, wall - mono));
     }
 }
 
-fn sleeps(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
-    let (registry, story) = telling(sleeper);
+fn run_sleepers(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
+    let (registry, history) = recording_registry(sleeper);
     let outcome = outcome(registry, faults, seed);
-    let story = told(&story);
-    let rings = |name: &str| story.iter().filter(|s| s.0 == name).count() as u64;
-    let steps = story.iter().filter(|s| s.0 == "n1").map(|s| s.2).collect();
+    let history = recorded(&history);
+    let rings = |name: &str| history.iter().filter(|s| s.0 == name).count() as u64;
+    let steps = history.iter().filter(|s| s.0 == "n1").map(|s| s.2).collect();
     (outcome, rings("n1"), rings("n2"), steps)
 }
 
@@ -181,22 +181,22 @@ fn sleeps(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
 fn alarms_follow_a_clock_that_drifts() {
     for (direction, fast) in [("fast", true), ("slow", false)] {
         let rest = format!("on=n1 when=0ms lasts=800ms by=40% direction={direction}");
-        let (outcome, drifting, right, _) = sleeps(&fault("clock_drift", &rest), 1);
+        let (outcome, drifting, reference, _) = run_sleepers(&fault("clock_drift", &rest), 1);
         // Each of the 48 to 112 alarms reads the clock five to nine times, including reads to set
         // its timer.
-        let booked = effects(&outcome, "clock_drift");
-        assert!((250..1_200).contains(&booked), "{direction}: {booked}");
+        let effect_count = effects(&outcome, "clock_drift");
+        assert!((250..1_200).contains(&effect_count), "{direction}: {effect_count}");
         // A drift of 40% over 800 ms gives 32 more or fewer alarms.
-        let apart = drifting as i64 - right as i64;
+        let difference = drifting as i64 - reference as i64;
         let expected = if fast { 28..=36 } else { -36..=-28 };
-        assert!(expected.contains(&apart), "{direction}: {drifting} and {right} rings");
+        assert!(expected.contains(&difference), "{direction}: {drifting} and {reference} rings");
     }
 }
 
 #[test]
 fn the_wall_clock_steps_and_steps_back() {
     let rest = "on=n1 when=300ms lasts=300ms by=2s direction=backwards";
-    let (outcome, _, _, steps) = sleeps(&fault("clock_step", rest), 1);
+    let (outcome, _, _, steps) = run_sleepers(&fault("clock_step", rest), 1);
     let off = steps.iter().filter(|s| **s != 0).count() as u64;
     assert!(steps.iter().all(|s| *s == 0 || *s == -2_000_000_000), "{steps:?}");
     assert_eq!(effects(&outcome, "clock_step"), off);
@@ -206,59 +206,59 @@ fn the_wall_clock_steps_and_steps_back() {
 // Links and devices.
 
 /// Links with a constant latency, so that a slow round trip is a fault's effect and not the tail of a distribution.
-const STEADY_LINKS: Toy<'_> =
-    Toy { constants: &[("link_latency", "p0 60us, p100 60us")], ..WAITED };
+const STEADY_LINKS: TestScenario<'_> =
+    TestScenario { constants: &[("link_latency", "p0 60us, p100 60us")], ..IDLE_SCENARIO };
 
 /// Returns the outcome, the longest (round trip, fsync) times, and the last such pair.
-fn talks(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
-    let (registry, story) = telling(talker);
+fn run_timed(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
+    let (registry, history) = recording_registry(echo_and_fsync);
     let outcome = STEADY_LINKS.outcome(registry, faults, seed);
-    let story = told(&story);
+    let history = recorded(&history);
     let worst =
-        (story.iter().map(|s| s.1).max().unwrap(), story.iter().map(|s| s.2).max().unwrap());
-    let last = story.last().unwrap();
+        (history.iter().map(|s| s.1).max().unwrap(), history.iter().map(|s| s.2).max().unwrap());
+    let last = history.last().unwrap();
     (outcome, worst, (last.1, last.2))
 }
 
 #[test]
 fn slow_link_adds_its_delay_and_recovers() {
-    let (_, fair, _) = talks("", 1);
+    let (_, baseline, _) = run_timed("", 1);
     let rest = "on=n1 when=100ms lasts=500ms adds=30ms";
     for (direction, added) in [("both", 60_000), ("out", 30_000), ("in", 30_000)] {
         let line = fault("link_slow", &format!("{rest} direction={direction}"));
-        let (outcome, worst, last) = talks(&line, 1);
-        assert!(worst.0 >= added && worst.0 < added + 2 * fair.0, "{direction}: {worst:?}");
-        assert!(last.0 < 2 * fair.0, "{direction}: {last:?}");
+        let (outcome, worst, last) = run_timed(&line, 1);
+        assert!(worst.0 >= added && worst.0 < added + 2 * baseline.0, "{direction}: {worst:?}");
+        assert!(last.0 < 2 * baseline.0, "{direction}: {last:?}");
         assert!(effects(&outcome, "link_slow") > 5, "{direction}");
     }
     let clients = fault("link_slow", &format!("{rest} direction=both others=clients"));
-    assert_eq!(talks(&clients, 1).1, fair, "links to clients carry no traffic");
+    assert_eq!(run_timed(&clients, 1).1, baseline, "links to clients carry no traffic");
 }
 
 #[test]
 fn lossy_link_delays_streams_and_recovers() {
     let rest = "on=n2 when=100ms lasts=300ms loss=10%";
     let mut lost = 0;
-    let mut fair = 0;
+    let mut baseline = 0;
     for seed in 0..8 {
-        let (outcome, worst, last) = talks(&fault("link_lossy", rest), seed);
+        let (outcome, worst, last) = run_timed(&fault("link_lossy", rest), seed);
         lost += effects(&outcome, "link_lossy");
-        fair = fair.max(talks("", seed).1.0);
+        baseline = baseline.max(run_timed("", seed).1.0);
         // One loss costs the 200 ms retransmission timeout. A message lost three times would not
         // arrive in time.
-        assert!(worst.0 < 10 * fair || worst.0 >= 200_000, "seed {seed}: {worst:?}");
-        assert!(last.0 < 10 * fair, "seed {seed}: {last:?}");
+        assert!(worst.0 < 10 * baseline || worst.0 >= 200_000, "seed {seed}: {worst:?}");
+        assert!(last.0 < 10 * baseline, "seed {seed}: {last:?}");
     }
-    assert!(lost > 4 && fair < 20_000, "{lost} {fair}");
+    assert!(lost > 4 && baseline < 20_000, "{lost} {baseline}");
 }
 
 #[test]
 fn slow_disk_delays_fsyncs_and_recovers() {
     let rest = "on=n1 when=100ms lasts=500ms factor=50";
-    let (outcome, worst, last) = talks(&fault("disk_slow", rest), 1);
-    let (_, fair, _) = talks("", 1);
-    assert!(worst.1 > 5 * fair.1, "{worst:?} {fair:?}");
-    assert!(last.1 < 3 * fair.1, "{last:?}");
+    let (outcome, worst, last) = run_timed(&fault("disk_slow", rest), 1);
+    let (_, baseline, _) = run_timed("", 1);
+    assert!(worst.1 > 5 * baseline.1, "{worst:?} {baseline:?}");
+    assert!(last.1 < 3 * baseline.1, "{last:?}");
     assert!(effects(&outcome, "disk_slow") > 1);
 }
 
@@ -280,11 +280,11 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let registry = registry(bears);
+        let registry = registry(tolerant_node);
         let lines = faults("when=0ms..800ms times=1..3", ALL);
         let drawn = outcome(registry, &lines, seed);
-        let scenario = WAITED.scenario(registry, &lines);
-        let again = replayed(&scenario, registry, (&drawn, seed), 6);
+        let scenario = IDLE_SCENARIO.scenario(registry, &lines);
+        let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 6);
         prop_assert_eq!(&again.fired.iter().map(|f| &f.params).collect::<Vec<_>>(),
             &drawn.fired.iter().map(|f| &f.params).collect::<Vec<_>>());
         prop_assert_eq!(again.digest, drawn.digest);

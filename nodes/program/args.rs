@@ -11,7 +11,7 @@ use clap::{Args, Command, Subcommand, ValueEnum};
 use host::unit::parse_duration;
 
 use super::man::Man;
-use super::{NODES, Node};
+use super::{NODES, NodeType};
 
 const ABOUT: &str = "Runs the same node code as the simulator, on real sockets and a real disk, and sends \
      requests to a store";
@@ -27,7 +27,7 @@ Examples:
 `store` and `broker` run a node. All other commands are store clients; for a broker, use Kafka's clients.
 `cargo real help COMMAND` describes a command and its exit codes.";
 
-const SERVE: &str = "\
+const SERVE_HELP: &str = "\
 FILE is TOML, with the same units as in scenarios. Flags override it:
 
   me   = 1                        # this member's id; with --me and --data, all members can share one file
@@ -46,7 +46,7 @@ the default is `wavetank=info,warn`, `wavetank=debug` logs more, and `off` logs 
 Exit codes: 0 graceful shutdown, 3 a task panicked, 64 usage error, 65 invalid config file, 74 I/O error or
 corrupt data on disk, 130 second signal.";
 
-const ASK: &str = "\
+const CLIENT_HELP: &str = "\
 The members' addresses come from --clients, or from a node's config file (--config). Nodes report their ids
 and each other's addresses, so --clients may be in any order, and one address is usually enough.
 Logs go to stderr, filtered by WAVETANK_LOG (default `warn`; `wavetank=debug` logs more).
@@ -74,13 +74,13 @@ pub struct Serve {
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', requires = "peers")]
     pub clients: Vec<String>,
     /// Override a setting
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair, num_args = 1..)]
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
 }
 
 /// The options of every client command: addresses, timeout and output format.
 #[derive(Debug, Args)]
-pub struct Whom {
+pub struct ClientOptions {
     /// The client addresses of one or more members, in any order
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', conflicts_with = "config")]
     pub clients: Vec<String>,
@@ -88,7 +88,7 @@ pub struct Whom {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// How long to keep retrying
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = within)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_timeout)]
     pub within: Duration,
     /// The output format
     #[arg(long, value_enum, default_value = "human")]
@@ -106,11 +106,11 @@ pub enum Format {
 
 /// The subcommands of `members`.
 #[derive(Debug, Subcommand)]
-pub enum Members {
+pub enum MembersCommand {
     /// List the voters and learners
     Show {
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Add hosts as voters once they have most of the log, or as learners
     Add {
@@ -121,7 +121,7 @@ pub enum Members {
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Remove voters or learners from the cluster
     Remove {
@@ -129,13 +129,13 @@ pub enum Members {
         #[arg(required = true, value_name = "ID")]
         ids: Vec<u64>,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
 }
 
 /// The value to write, given as an argument, on stdin or in a file.
 #[derive(Debug, Args)]
-pub struct Value {
+pub struct ValueSource {
     /// The value; `-` reads it from stdin
     #[arg(required_unless_present = "value_file", conflicts_with = "value_file")]
     pub value: Option<String>,
@@ -146,29 +146,29 @@ pub struct Value {
 
 /// The store's client commands.
 #[derive(Debug, Subcommand)]
-pub enum Ask {
+pub enum ClientCommand {
     /// Set the value of a key
     Put {
         /// The key
         key: String,
         #[command(flatten)]
-        value: Value,
+        value: ValueSource,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Print the value of a key
     Get {
         /// The key
         key: String,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Delete a key; succeeds even if it does not exist
     Delete {
         /// The key
         key: String,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Compare and set: write a value only if the key has the expected version
     Cas {
@@ -177,9 +177,9 @@ pub enum Ask {
         /// The expected version; 0 means that the key must not exist
         expected: u64,
         #[command(flatten)]
-        value: Value,
+        value: ValueSource,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Print a range of keys and their values, in key order
     Range {
@@ -193,43 +193,44 @@ pub enum Ask {
         #[arg(long, value_name = "N", default_value_t = 1000)]
         limit: u32,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Transfer leadership to another member
     Transfer {
         /// The id of the new leader
         to: u64,
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
     /// Show or change the cluster's membership
     #[command(subcommand)]
-    Members(Members),
+    Members(MembersCommand),
     /// Show each member's leader, applied index, key count and state hash
     Status {
         #[command(flatten)]
-        whom: Whom,
+        whom: ClientOptions,
     },
 }
 
 /// Builds the command-line definition.
 pub fn command() -> Command {
     // Cargo sets this variable for the programs that it runs.
-    let built = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
-    let program = if built { "cargo real" } else { "wavetank-node" };
+    let under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
+    let program = if under_cargo { "cargo real" } else { "wavetank-node" };
     let base = Command::new(program)
         .bin_name(program)
         .version(env!("CARGO_PKG_VERSION"))
         .after_help(EXAMPLES.replace("cargo real", program))
         .subcommand_required(true);
     // Derived subcommands overwrite `about` with their doc comment, so set `ABOUT` last.
-    let asks = Ask::augment_subcommands(base).mut_subcommands(|ask| ask.after_help(ASK));
-    let asks = Man::augment_subcommands(asks).about(ABOUT);
-    NODES.iter().fold(asks, |command, node| command.subcommand(serve(node)))
+    let cli = ClientCommand::augment_subcommands(base)
+        .mut_subcommands(|subcommand| subcommand.after_help(CLIENT_HELP));
+    let cli = Man::augment_subcommands(cli).about(ABOUT);
+    NODES.iter().fold(cli, |command, node| command.subcommand(node_command(node)))
 }
 
-fn serve(node: &Node) -> Command {
-    let mut help = format!("{SERVE}\n\nSettings:\n");
+fn node_command(node: &NodeType) -> Command {
+    let mut help = format!("{SERVE_HELP}\n\nSettings:\n");
     for field in (node.fields)() {
         let allowed = match field.allowed {
             "" => String::new(),
@@ -238,10 +239,10 @@ fn serve(node: &Node) -> Command {
         help +=
             &format!("  {} = \"{}\"{allowed}\n      {}\n", field.name, field.default, field.about);
     }
-    Serve::augment_args(Command::new(node.word)).about(node.about).after_help(help)
+    Serve::augment_args(Command::new(node.name)).about(node.about).after_help(help)
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+fn parse_setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_string(), value.trim().to_string()))
@@ -250,7 +251,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn within(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text)? {
         span if span.is_zero() || span > Duration::from_secs(86_400) => {
             Err("must be between 1ns and 1d".to_string())
@@ -269,8 +270,8 @@ mod tests {
         let man = |sub: &Command| Man::has_subcommand(sub.get_name());
         for sub in command().get_subcommands_mut().filter(|sub| !man(sub)) {
             let help = sub.render_help().to_string();
-            for word in ["Exit codes: 0", "WAVETANK_LOG"] {
-                assert!(help.contains(word), "{}: {word}", sub.get_name());
+            for expected in ["Exit codes: 0", "WAVETANK_LOG"] {
+                assert!(help.contains(expected), "{}: {expected}", sub.get_name());
             }
         }
     }
@@ -286,14 +287,14 @@ mod tests {
 
     #[test]
     fn typo_gets_closest_name_as_suggestion() {
-        let says = |words: &[&str]| {
-            let typed = [&["cargo real"], words].concat();
-            command().try_get_matches_from(typed).unwrap_err().to_string()
+        let error_for = |args: &[&str]| {
+            let argv = [&["cargo real"], args].concat();
+            command().try_get_matches_from(argv).unwrap_err().to_string()
         };
-        assert!(says(&["sttus"]).contains("'status'"));
-        assert!(says(&["stor"]).contains("'store'"));
-        assert!(says(&["get", "k", "--cleints", "a:1"]).contains("'--clients'"));
-        assert!(says(&["get", "k", "--within", "5"]).contains("no unit"));
-        assert!(says(&["put", "k"]).contains("VALUE"));
+        assert!(error_for(&["sttus"]).contains("'status'"));
+        assert!(error_for(&["stor"]).contains("'store'"));
+        assert!(error_for(&["get", "k", "--cleints", "a:1"]).contains("'--clients'"));
+        assert!(error_for(&["get", "k", "--within", "5"]).contains("no unit"));
+        assert!(error_for(&["put", "k"]).contains("VALUE"));
     }
 }

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 use host::doc::{Doc, Problem, Reader};
 use host::settings::Field;
-use host::text::{self, Unread};
+use host::text::{self, ReadError};
 use host::{Addr, Member, Members};
 
-use super::args::{Serve, Whom};
-use super::{Config, Failure, NODES, Node};
+use super::args::{ClientOptions, Serve};
+use super::{Config, Failure, NODES, NodeType};
 
 /// Everything needed to start a node.
-pub struct Order {
-    pub(super) node: &'static Node,
+pub struct NodeSpec {
+    pub(super) node: &'static NodeType,
     pub(super) config: Box<dyn Config>,
     pub(super) members: Members,
     pub(super) data: PathBuf,
@@ -26,67 +26,70 @@ pub struct Order {
 
 /// The contents of a config file, other than `[config]`.
 #[derive(Default)]
-struct Said {
+struct FileContents {
     me: Option<u64>,
     data: Option<PathBuf>,
     members: Vec<Member>,
 }
 
 /// Merges the flags and the config file, and validates the result.
-pub fn order(node: &'static Node, given: &Serve) -> Result<Order, Failure> {
-    let filed = match &given.config {
-        Some(path) => document(path)?,
+pub fn node_spec(node: &'static NodeType, flags: &Serve) -> Result<NodeSpec, Failure> {
+    let file_doc = match &flags.config {
+        Some(path) => load_document(path)?,
         None => Doc::default(),
     };
-    let mut doc = filed.clone();
-    for (key, value) in &given.sets {
+    let mut doc = file_doc.clone();
+    for (key, value) in &flags.sets {
         doc.set(&format!("config.{key}"), value);
     }
     let mut config = (node.config)();
-    let said = read(&doc, given.config.as_deref(), &(node.fields)(), config.as_mut())?;
-    config.validate().map_err(|why| blame(node, &filed, given, &why))?;
-    let typed = flagged(&given.peers, &given.clients)?;
-    let are_typed = !typed.is_empty();
-    let all = if are_typed { typed } else { said.members };
+    let contents = read(&doc, flags.config.as_deref(), &(node.fields)(), config.as_mut())?;
+    config.validate().map_err(|why| settings_conflict(node, &file_doc, flags, &why))?;
+    let flag_members = members_from_flags(&flags.peers, &flags.clients)?;
+    let from_flags = !flag_members.is_empty();
+    let all = if from_flags { flag_members } else { contents.members };
     if all.is_empty() {
-        if let Some(path) = &given.config {
+        if let Some(path) = &flags.config {
             return Err(no_members(path));
         }
         let text = "no members given; pass --config FILE, or --peers and --clients";
         return Err(Failure::usage(text));
     }
-    let me =
-        given.me.or(said.me).ok_or_else(|| Failure::usage("no member id given; pass --me N"))?;
+    let me = flags
+        .me
+        .or(contents.me)
+        .ok_or_else(|| Failure::usage("no member id given; pass --me N"))?;
     let members = Members { me, all };
     if members.get(me).is_none() {
         let text = format!("there is no member {me}; valid ids are 1 to {}", members.all.len());
-        return Err(wrong(given, given.me.is_some(), &text));
+        return Err(invalid_value(flags, flags.me.is_some(), &text));
     }
-    if node.tells_addresses {
-        reachable(&members.all).map_err(|why| wrong(given, are_typed, &why))?;
+    if node.advertises_addresses {
+        check_advertised_addresses(&members.all)
+            .map_err(|why| invalid_value(flags, from_flags, &why))?;
     }
-    let data = given.data.clone().or(said.data);
+    let data = flags.data.clone().or(contents.data);
     let data = data.ok_or_else(|| Failure::usage("no data directory given; pass --data DIR"))?;
-    Ok(Order { node, config, members, data })
+    Ok(NodeSpec { node, config, members, data })
 }
 
 /// Returns a usage error if the invalid value came from a flag, and a config file error otherwise.
-fn wrong(given: &Serve, typed: bool, text: &str) -> Failure {
-    match &given.config {
-        Some(path) if !typed => Failure::bad_file(format!("{}: {text}", path.display())),
+fn invalid_value(flags: &Serve, from_flags: bool, text: &str) -> Failure {
+    match &flags.config {
+        Some(path) if !from_flags => Failure::bad_file(format!("{}: {text}", path.display())),
         _ => Failure::usage(text),
     }
 }
 
 /// Returns whether `addr` is a wildcard such as `0.0.0.0`, which is valid for listening but not for
 /// connecting.
-pub fn leads_nowhere(addr: &Addr) -> bool {
+pub fn is_wildcard(addr: &Addr) -> bool {
     addr.0.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_unspecified())
 }
 
 /// Checks that no member would advertise a wildcard address to clients.
-fn reachable(members: &[Member]) -> Result<(), String> {
-    match members.iter().map(|member| &member.client_addr).find(|addr| leads_nowhere(addr)) {
+fn check_advertised_addresses(members: &[Member]) -> Result<(), String> {
+    match members.iter().map(|member| &member.client_addr).find(|addr| is_wildcard(addr)) {
         Some(addr) => Err(format!(
             "cannot advertise the wildcard address {addr} to clients; use an address at which \
              they can reach this member"
@@ -97,11 +100,11 @@ fn reachable(members: &[Member]) -> Result<(), String> {
 
 /// Returns the error for settings that conflict with each other. It is a usage error if the file is
 /// valid without `--set`, and a config file error otherwise.
-fn blame(node: &Node, filed: &Doc, given: &Serve, why: &str) -> Failure {
+fn settings_conflict(node: &NodeType, file_doc: &Doc, flags: &Serve, why: &str) -> Failure {
     let mut config = (node.config)();
-    let alone = read(filed, given.config.as_deref(), &(node.fields)(), config.as_mut());
-    match &given.config {
-        Some(path) if alone.is_err() || config.validate().is_err() => {
+    let file_only = read(file_doc, flags.config.as_deref(), &(node.fields)(), config.as_mut());
+    match &flags.config {
+        Some(path) if file_only.is_err() || config.validate().is_err() => {
             Failure::bad_file(format!("{}: {why}", path.display()))
         }
         _ => Failure::usage(format!("--set: {why}")),
@@ -114,33 +117,34 @@ fn no_members(path: &Path) -> Failure {
 }
 
 /// Returns the error for a config file that belongs to a different node type.
-fn another(path: &Path, asked: &str, other: &str) -> Failure {
-    let text = format!("this file configures a {other}, but the command needs a {asked}");
+fn wrong_node_type(path: &Path, expected: &str, other: &str) -> Failure {
+    let text = format!("this file configures a {other}, but the command needs a {expected}");
     Failure::bad_file(format!("{}: {text}", path.display()))
 }
 
 /// Returns the members that a client may contact. Addresses from `--clients` are numbered in the
 /// order given.
-pub fn members(whom: &Whom) -> Result<Members, Failure> {
-    let all = match &whom.config {
+pub fn members(options: &ClientOptions) -> Result<Members, Failure> {
+    let all = match &options.config {
         Some(path) => {
-            let doc = document(path)?;
-            let as_one_of =
-                |node: &Node| read(&doc, Some(path), &(node.fields)(), (node.config)().as_mut());
+            let doc = load_document(path)?;
+            let parse_as = |node: &NodeType| {
+                read(&doc, Some(path), &(node.fields)(), (node.config)().as_mut())
+            };
             let store = &NODES[0];
             let others = &NODES[1..];
-            let said = as_one_of(store).map_err(|why| {
-                match others.iter().find(|node| as_one_of(node).is_ok()) {
-                    Some(other) => another(path, store.word, other.word),
+            let contents = parse_as(store).map_err(|why| {
+                match others.iter().find(|node| parse_as(node).is_ok()) {
+                    Some(other) => wrong_node_type(path, store.name, other.name),
                     None => why,
                 }
             });
-            said?.members
+            contents?.members
         }
-        None => flagged(&whom.clients, &whom.clients)?,
+        None => members_from_flags(&options.clients, &options.clients)?,
     };
     if all.is_empty() {
-        if let Some(path) = &whom.config {
+        if let Some(path) = &options.config {
             return Err(no_members(path));
         }
         let text = "no address to connect to; pass --clients ADDR,... or --config FILE";
@@ -149,19 +153,20 @@ pub fn members(whom: &Whom) -> Result<Members, Failure> {
     Ok(Members { me: 0, all })
 }
 
-fn document(path: &Path) -> Result<Doc, Failure> {
+fn load_document(path: &Path) -> Result<Doc, Failure> {
     let text = text::read(path).map_err(|why| match why {
-        Unread::Io(why) => Failure::io(why),
-        Unread::Data(problem) => Failure::bad_file(problem.to_string()),
+        ReadError::Io(why) => Failure::io(why),
+        ReadError::Data(problem) => Failure::bad_file(problem.to_string()),
     })?;
-    Doc::parse(&path.display().to_string(), &text, "").map_err(|problems| refuse(&problems))
+    Doc::parse(&path.display().to_string(), &text, "")
+        .map_err(|problems| problems_to_failure(&problems))
 }
 
 /// Returns a usage error if all problems come from `--set`, and a config file error otherwise.
-fn refuse(problems: &[Problem]) -> Failure {
+fn problems_to_failure(problems: &[Problem]) -> Failure {
     let text = problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n");
-    let typed = problems.iter().all(|problem| problem.place == "--set");
-    if typed { Failure::usage(text) } else { Failure::bad_file(text) }
+    let from_flags = problems.iter().all(|problem| problem.place == "--set");
+    if from_flags { Failure::usage(text) } else { Failure::bad_file(text) }
 }
 
 fn read(
@@ -169,33 +174,37 @@ fn read(
     file: Option<&Path>,
     fields: &[Field],
     config: &mut dyn Config,
-) -> Result<Said, Failure> {
+) -> Result<FileContents, Failure> {
     let mut reader = Reader::new(doc);
-    let mut said = Said::default();
+    let mut contents = FileContents::default();
     if let Some(text) = reader.one("", "me") {
         match text.parse() {
-            Ok(me) => said.me = Some(me),
+            Ok(me) => contents.me = Some(me),
             Err(_) => reader
                 .problem("me", format!("`{text}` is not a member id; expected a number such as 1")),
         }
     }
     if let Some(text) = reader.one("", "data") {
-        let folder = file.and_then(Path::parent).unwrap_or(Path::new(""));
-        said.data = Some(folder.join(text));
+        let dir = file.and_then(Path::parent).unwrap_or(Path::new(""));
+        contents.data = Some(dir.join(text));
     }
     reader.expect("", "member");
     for at in 0..doc.count("member") {
-        said.members.extend(member(&mut reader, &format!("member.{at}")));
+        contents.members.extend(member(&mut reader, &format!("member.{at}")));
     }
     reader.fields("config", "", fields, &mut |name, text| config.set(name, text));
     reader.finish();
     if reader.problems.is_empty() {
-        said.members.sort_by_key(|member| member.id);
-        if let Err(text) = consistent(&said.members) {
+        contents.members.sort_by_key(|member| member.id);
+        if let Err(text) = validate_members(&contents.members) {
             reader.problem("member", text);
         }
     }
-    if reader.problems.is_empty() { Ok(said) } else { Err(refuse(&reader.problems)) }
+    if reader.problems.is_empty() {
+        Ok(contents)
+    } else {
+        Err(problems_to_failure(&reader.problems))
+    }
 }
 
 fn member(reader: &mut Reader<'_>, section: &str) -> Option<Member> {
@@ -211,14 +220,16 @@ fn member(reader: &mut Reader<'_>, section: &str) -> Option<Member> {
         reader.problem(&format!("{section}.id"), "expected a member id of 1 or more");
         None
     });
-    let peer = address(&peer).map_err(|why| reader.problem(&format!("{section}.peer"), why)).ok();
-    let client =
-        address(&client).map_err(|why| reader.problem(&format!("{section}.client"), why)).ok();
+    let peer =
+        parse_address(&peer).map_err(|why| reader.problem(&format!("{section}.peer"), why)).ok();
+    let client = parse_address(&client)
+        .map_err(|why| reader.problem(&format!("{section}.client"), why))
+        .ok();
     Some(Member::new(id?, peer?, client?))
 }
 
 /// Builds the members from `--peers` and `--clients`, with ids starting at 1.
-fn flagged(peers: &[String], clients: &[String]) -> Result<Vec<Member>, Failure> {
+fn members_from_flags(peers: &[String], clients: &[String]) -> Result<Vec<Member>, Failure> {
     if peers.len() != clients.len() {
         let text = format!(
             "--peers and --clients must have the same number of addresses, but have {} and {}",
@@ -229,17 +240,17 @@ fn flagged(peers: &[String], clients: &[String]) -> Result<Vec<Member>, Failure>
     }
     let pairs = (1..).zip(peers.iter().zip(clients));
     let member = |(id, (peer, client)): (u64, (&String, &String))| {
-        Ok(Member::new(id, address(peer)?, address(client)?))
+        Ok(Member::new(id, parse_address(peer)?, parse_address(client)?))
     };
     pairs.map(member).collect::<Result<_, String>>().map_err(Failure::usage)
 }
 
-fn address(text: &str) -> Result<Addr, String> {
+fn parse_address(text: &str) -> Result<Addr, String> {
     let text = text.trim();
-    let good = |(host, port): (&str, &str)| {
+    let is_valid = |(host, port): (&str, &str)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
     };
-    match text.rsplit_once(':').is_some_and(good) {
+    match text.rsplit_once(':').is_some_and(is_valid) {
         true => Ok(Addr::from(text)),
         false => {
             Err(format!("`{text}` is not an address; expected HOST:PORT, such as 127.0.0.1:7001"))
@@ -248,7 +259,7 @@ fn address(text: &str) -> Result<Addr, String> {
 }
 
 /// Checks that the ids are 1 to the number of members, and that no address is repeated.
-fn consistent(members: &[Member]) -> Result<(), String> {
+fn validate_members(members: &[Member]) -> Result<(), String> {
     let gap = (1..).zip(members).find(|(id, member)| member.id != *id);
     if let Some((id, member)) = gap {
         return Err(match member.id < id {
@@ -274,18 +285,19 @@ mod tests {
 
     use super::*;
 
-    const GOOD: &str = "me = 2\ndata = \"n2\"\n\
+    const VALID_FILE: &str = "me = 2\ndata = \"n2\"\n\
         [[member]]\nid = 1\npeer = \"a:1\"\nclient = \"a:2\"\n\
         [[member]]\nid = 2\npeer = \"b:1\"\nclient = \"b:2\"\n\
         [config]\nheartbeat = \"60ms\"\n";
 
-    fn parse(text: &str) -> Result<Said, Failure> {
-        let doc = Doc::parse("dir/x.toml", text, "").map_err(|problems| refuse(&problems))?;
+    fn parse(text: &str) -> Result<FileContents, Failure> {
+        let doc = Doc::parse("dir/x.toml", text, "")
+            .map_err(|problems| problems_to_failure(&problems))?;
         let mut config = store::Config::default();
         read(&doc, Some(Path::new("dir/x.toml")), &(NODES[0].fields)(), &mut config)
     }
 
-    fn says(text: &str) -> String {
+    fn error_for(text: &str) -> String {
         let failure = parse(text).err().expect("an error");
         assert_eq!(failure.code, 65);
         failure.text
@@ -293,24 +305,24 @@ mod tests {
 
     #[test]
     fn example_from_the_manual_parses() {
-        let page = include_str!("../../sim/docs/store.md");
-        let block = page.split("```toml\n").nth(1).and_then(|b| b.split("```").next());
-        let said = parse(block.expect("a TOML example in the manual")).ok().unwrap();
-        assert_eq!((said.me, said.members.len()), (Some(1), 3));
+        let manual = include_str!("../../sim/docs/store.md");
+        let block = manual.split("```toml\n").nth(1).and_then(|b| b.split("```").next());
+        let contents = parse(block.expect("a TOML example in the manual")).ok().unwrap();
+        assert_eq!((contents.me, contents.members.len()), (Some(1), 3));
     }
 
     #[test]
     fn file_gives_id_data_directory_and_members() {
-        let said = parse(GOOD).ok().unwrap();
-        assert_eq!((said.me, said.data), (Some(2), Some(PathBuf::from("dir/n2"))));
-        assert_eq!(said.members[1], Member::new(2, "b:1", "b:2"));
+        let contents = parse(VALID_FILE).ok().unwrap();
+        assert_eq!((contents.me, contents.data), (Some(2), Some(PathBuf::from("dir/n2"))));
+        assert_eq!(contents.members[1], Member::new(2, "b:1", "b:2"));
         let absolute = parse("data = \"/var/n\"").ok().unwrap();
         assert_eq!(absolute.data, Some(PathBuf::from("/var/n")));
     }
 
     #[test]
     fn errors_include_their_location() {
-        let changed = |from: &str, to: &str| says(&GOOD.replace(from, to));
+        let changed = |from: &str, to: &str| error_for(&VALID_FILE.replace(from, to));
         assert_eq!(
             changed("me = 2", "mee = 2"),
             "dir/x.toml:1:7: mee: unknown key; did you mean `me`?"
@@ -330,12 +342,12 @@ mod tests {
         assert!(changed("id = 2", "id = 1").contains("duplicate member id 1"));
         assert!(changed("id = 2", "id = 7").contains("member 2 is missing"));
         assert!(changed("[[member]]\nid = 1", "[[membre]]\nid = 1").contains("`member`"));
-        assert!(says(&"x".repeat(host::doc::FILE_MAX + 1)).contains("a file may have"));
+        assert!(error_for(&"x".repeat(host::doc::FILE_MAX + 1)).contains("a file may have"));
     }
 
     #[test]
     fn invalid_set_flag_is_a_usage_error() {
-        let mut doc = Doc::parse("x.toml", GOOD, "").unwrap();
+        let mut doc = Doc::parse("x.toml", VALID_FILE, "").unwrap();
         doc.set("config.hartbeat", "1ms");
         let mut config = store::Config::default();
         let failure = read(&doc, None, &(NODES[0].fields)(), &mut config).err().unwrap();
@@ -346,24 +358,24 @@ mod tests {
     #[test]
     fn client_rejects_config_file_of_another_node_type() {
         let path = std::env::temp_dir().join(format!("wavetank-{}-b.toml", std::process::id()));
-        let text = GOOD.replace("heartbeat = \"60ms\"", "num_partitions = \"1\"");
+        let text = VALID_FILE.replace("heartbeat = \"60ms\"", "num_partitions = \"1\"");
         std::fs::write(&path, text).unwrap();
-        let whom = Whom {
+        let options = ClientOptions {
             clients: Vec::new(),
             config: Some(path.clone()),
             within: std::time::Duration::from_secs(1),
             format: super::super::args::Format::Human,
         };
-        let failure = members(&whom).expect_err("an error");
+        let failure = members(&options).expect_err("an error");
         let _ = std::fs::remove_file(path);
-        let told =
+        let matches =
             failure.text.ends_with("this file configures a broker, but the command needs a store");
-        assert_eq!((failure.code, told), (65, true), "{}", failure.text);
+        assert_eq!((failure.code, matches), (65, true), "{}", failure.text);
     }
 
     #[test]
     fn broker_rejects_wildcard_client_address() {
-        let given = |client: &str| Serve {
+        let flags = |client: &str| Serve {
             config: None,
             me: Some(1),
             data: Some(PathBuf::from("n1")),
@@ -371,26 +383,26 @@ mod tests {
             clients: vec![client.to_string()],
             sets: Vec::new(),
         };
-        let broker = NODES.iter().find(|node| node.word == "broker").expect("a broker");
-        for nowhere in ["0.0.0.0:2", "[::]:2"] {
-            let failure = order(broker, &given(nowhere)).err().expect("an error");
-            let told = failure
+        let broker = NODES.iter().find(|node| node.name == "broker").expect("a broker");
+        for wildcard in ["0.0.0.0:2", "[::]:2"] {
+            let failure = node_spec(broker, &flags(wildcard)).err().expect("an error");
+            let matches = failure
                 .text
-                .contains(&format!("cannot advertise the wildcard address {nowhere} to"));
-            assert_eq!((failure.code, told), (64, true), "{}", failure.text);
+                .contains(&format!("cannot advertise the wildcard address {wildcard} to"));
+            assert_eq!((failure.code, matches), (64, true), "{}", failure.text);
             assert!(
-                order(&NODES[0], &given(nowhere)).is_ok(),
+                node_spec(&NODES[0], &flags(wildcard)).is_ok(),
                 "a store accepts a wildcard address"
             );
         }
-        assert!(order(broker, &given("host:2")).is_ok());
+        assert!(node_spec(broker, &flags("host:2")).is_ok());
     }
 
-    fn ordered(text: &str, sets: &[(&str, &str)]) -> Failure {
+    fn failure_for(text: &str, sets: &[(&str, &str)]) -> Failure {
         let dir = std::env::temp_dir();
         let path = dir.join(format!("wavetank-{}-{:016x}.toml", std::process::id(), sets.len()));
         std::fs::write(&path, text).unwrap();
-        let given = Serve {
+        let flags = Serve {
             config: Some(path.clone()),
             me: None,
             data: None,
@@ -398,28 +410,36 @@ mod tests {
             clients: Vec::new(),
             sets: sets.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         };
-        let failure = order(&NODES[0], &given).err().expect("an error");
+        let failure = node_spec(&NODES[0], &flags).err().expect("an error");
         let _ = std::fs::remove_file(path);
         failure
     }
 
     #[test]
     fn errors_are_attributed_to_the_flag_or_the_file() {
-        let typed = ordered(GOOD, &[("heartbeat", "30s")]);
-        assert_eq!((typed.code, typed.text.starts_with("--set: ")), (64, true), "{}", typed.text);
-        let both = ordered(&GOOD.replace("60ms", "30s"), &[("reads", "index"), ("reads", "lease")]);
+        let from_flag = failure_for(VALID_FILE, &[("heartbeat", "30s")]);
+        assert_eq!(
+            (from_flag.code, from_flag.text.starts_with("--set: ")),
+            (64, true),
+            "{}",
+            from_flag.text
+        );
+        let both = failure_for(
+            &VALID_FILE.replace("60ms", "30s"),
+            &[("reads", "index"), ("reads", "lease")],
+        );
         assert_eq!((both.code, both.text.contains(".toml: ")), (65, true), "{}", both.text);
-        let empty = ordered("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
-        let named = empty.text.contains(".toml: no members are defined");
-        assert_eq!((empty.code, named), (65, true), "{}", empty.text);
+        let empty = failure_for("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
+        let names_file = empty.text.contains(".toml: no members are defined");
+        assert_eq!((empty.code, names_file), (65, true), "{}", empty.text);
     }
 
     proptest! {
         #[test]
         fn parsing_never_panics(text in ".{0,200}", cut in 0usize..300) {
             let _ = parse(&text);
-            let _ = parse(&GOOD.chars().take(cut).collect::<String>());
-            let _ = address(&text);
+            let _ = parse(&VALID_FILE.chars().take(cut).collect::<String>());
+            let _ = parse_address(&text);
         }
     }
 }

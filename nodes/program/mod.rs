@@ -9,14 +9,14 @@
 //! Not supported: supervising or restarting nodes.
 
 mod args;
-mod ask;
+mod client;
 mod file;
 mod kind;
 #[path = "../../sim/cli/src/commands/man.rs"]
 mod man;
 mod members;
+mod output;
 mod serve;
-mod show;
 
 use std::fmt::Display;
 use std::future::Future;
@@ -33,7 +33,7 @@ use host::{Host, Members};
 use tracing_subscriber::EnvFilter;
 
 /// The future of a running node.
-type Running = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
+type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// The configuration of any node type, as a trait object.
 trait Config: Send {
@@ -42,8 +42,8 @@ trait Config: Send {
     /// Returns the resource limits for client connections. The connection limit is below the node's
     /// own, so that the host evicts a connection that has sent no message before the node rejects a
     /// new client.
-    fn clients(&self) -> Bounds;
-    fn run(self: Box<Self>, host: Host, members: Members) -> Running;
+    fn client_limits(&self) -> Bounds;
+    fn run(self: Box<Self>, host: Host, members: Members) -> NodeFuture;
 }
 
 impl Config for store::Config {
@@ -55,12 +55,12 @@ impl Config for store::Config {
         store::Config::validate(self)
     }
 
-    fn clients(&self) -> Bounds {
-        let connections = fewer(self.own.max_clients);
-        Bounds { connections, frame: FRAME, unfinished: UNFINISHED, window: WINDOW }
+    fn client_limits(&self) -> Bounds {
+        let connections = host_connection_limit(self.own.max_clients);
+        Bounds { connections, frame: MAX_FRAME, unfinished: MAX_PARTIAL_BYTES, window: SEND_WINDOW }
     }
 
-    fn run(self: Box<Self>, host: Host, members: Members) -> Running {
+    fn run(self: Box<Self>, host: Host, members: Members) -> NodeFuture {
         Box::pin(store::run(host, *self, members))
     }
 }
@@ -74,27 +74,27 @@ impl Config for broker::Config {
         broker::Config::validate(self)
     }
 
-    fn clients(&self) -> Bounds {
+    fn client_limits(&self) -> Bounds {
         // Longer messages are not read.
         let frame = self.own.request_max.0.max(2 * self.own.message_max.0);
-        let connections = fewer(self.own.max_connections);
-        Bounds { connections, frame, unfinished: UNFINISHED, window: WINDOW }
+        let connections = host_connection_limit(self.own.max_connections);
+        Bounds { connections, frame, unfinished: MAX_PARTIAL_BYTES, window: SEND_WINDOW }
     }
 
-    fn run(self: Box<Self>, host: Host, members: Members) -> Running {
+    fn run(self: Box<Self>, host: Host, members: Members) -> NodeFuture {
         Box::pin(broker::run(host, *self, members))
     }
 }
 
 /// Returns three quarters of the node's own connection limit.
-fn fewer(most: u64) -> usize {
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    (most - most / 4).max(1)
+fn host_connection_limit(node_limit: u64) -> usize {
+    let node_limit = usize::try_from(node_limit).unwrap_or(usize::MAX);
+    (node_limit - node_limit / 4).max(1)
 }
 
 /// A type of node that this program can run.
-struct Node {
-    word: &'static str,
+struct NodeType {
+    name: &'static str,
     /// The data directory formats that the node can read. It writes the last one (see `kind`).
     formats: RangeInclusive<u32>,
     about: &'static str,
@@ -102,36 +102,36 @@ struct Node {
     config: fn() -> Box<dyn Config>,
     /// Whether the node advertises the members' client addresses, which clients then use instead of
     /// the ones that the user gave them.
-    tells_addresses: bool,
+    advertises_addresses: bool,
 }
 
 /// All node types. The client commands talk to the first.
-const NODES: &[Node] = &[
-    Node {
-        word: "store",
+const NODES: &[NodeType] = &[
+    NodeType {
+        name: "store",
         formats: 1..=1,
         about: "Run one node of a replicated store",
         fields: store::Config::fields,
         config: || Box::<store::Config>::default(),
-        tells_addresses: false,
+        advertises_addresses: false,
     },
-    Node {
-        word: "broker",
+    NodeType {
+        name: "broker",
         formats: 1..=2,
         about: "Run one broker that serves Kafka clients",
         fields: broker::Config::fields,
         config: || Box::<broker::Config>::default(),
-        tells_addresses: true,
+        advertises_addresses: true,
     },
 ];
 
 /// Maximum size of a message from a store client. It exceeds the store's own limit, so that the
 /// store can respond with an error.
-const FRAME: u64 = 64 << 20;
+const MAX_FRAME: u64 = 64 << 20;
 /// Maximum total bytes of partially received messages, across all clients.
-const UNFINISHED: u64 = 256 << 20;
+const MAX_PARTIAL_BYTES: u64 = 256 << 20;
 /// Maximum bytes of responses queued for one client. A single larger response is still sent.
-const WINDOW: u64 = 256 << 10;
+const SEND_WINDOW: u64 = 256 << 10;
 
 /// The exit code and error message of a failed command.
 struct Failure {
@@ -163,37 +163,38 @@ pub fn main() -> ExitCode {
         Err(help) if matches!(help.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
             return if help.print().is_ok() { ExitCode::SUCCESS } else { ExitCode::from(74) };
         }
-        Err(wrong) => {
-            let _ = wrong.print();
+        Err(error) => {
+            let _ = error.print();
             return ExitCode::from(64);
         }
     };
-    let node = NODES.iter().find_map(|node| Some((node, matches.subcommand_matches(node.word)?)));
+    let node = NODES.iter().find_map(|node| Some((node, matches.subcommand_matches(node.name)?)));
     if let Ok(man) = man::Man::from_arg_matches(&matches) {
         let text = man.text(args::command());
-        let given = text.and_then(|text| io::stdout().write_all(text.as_bytes()));
-        return if given.is_ok() { ExitCode::SUCCESS } else { ExitCode::from(74) };
+        let result = text.and_then(|text| io::stdout().write_all(text.as_bytes()));
+        return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::from(74) };
     }
     let outcome = match node {
         Some((node, matches)) => log_to_stderr("wavetank=info,warn").and_then(|()| {
-            let given = args::Serve::from_arg_matches(matches).map_err(clap_says)?;
-            serve::serve(file::order(node, &given)?)
+            let result = args::Serve::from_arg_matches(matches).map_err(usage_error)?;
+            serve::serve(file::node_spec(node, &result)?)
         }),
-        None => log_to_stderr("warn")
-            .and_then(|()| ask::ask(args::Ask::from_arg_matches(&matches).map_err(clap_says)?)),
+        None => log_to_stderr("warn").and_then(|()| {
+            client::run(args::ClientCommand::from_arg_matches(&matches).map_err(usage_error)?)
+        }),
     };
     outcome.unwrap_or_else(|Failure { code, text }| {
-        say(format_args!("wavetank-node: {text}"));
+        print_stderr(format_args!("wavetank-node: {text}"));
         ExitCode::from(code)
     })
 }
 
 /// Writes a line to stderr and ignores errors, unlike `eprintln!`, which panics.
-fn say(line: impl Display) {
+fn print_stderr(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-fn clap_says(why: clap::Error) -> Failure {
+fn usage_error(why: clap::Error) -> Failure {
     Failure::usage(why.to_string())
 }
 
@@ -201,11 +202,11 @@ fn clap_says(why: clap::Error) -> Failure {
 /// empty.
 fn log_to_stderr(default: &str) -> Result<(), Failure> {
     let text = std::env::var("WAVETANK_LOG").unwrap_or_default();
-    let chosen = if text.trim().is_empty() { default } else { text.trim() };
-    let filter = EnvFilter::try_new(chosen)
-        .map_err(|why| Failure::usage(format!("WAVETANK_LOG=`{chosen}`: {why}")))?;
+    let directives = if text.trim().is_empty() { default } else { text.trim() };
+    let filter = EnvFilter::try_new(directives)
+        .map_err(|why| Failure::usage(format!("WAVETANK_LOG=`{directives}`: {why}")))?;
     // Do not report a failed write to stderr on stderr, which would panic.
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    lines.log_internal_errors(false).init();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    subscriber.log_internal_errors(false).init();
     Ok(())
 }

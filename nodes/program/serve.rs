@@ -17,42 +17,42 @@ use tokio_real::sync::oneshot;
 use tokio_real::time::sleep;
 use tracing::{info, warn};
 
-use super::file::Order;
+use super::file::NodeSpec;
 use super::{Config, Failure, kind};
 
 /// How long a node may take to stop, and to send its last messages.
-const GRACE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to check whether the node is listening for clients yet.
-const LOOK: Duration = Duration::from_millis(5);
+const LISTEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the node until it stops, and returns the exit code.
-pub fn serve(order: Order) -> Result<ExitCode, Failure> {
-    let Order { node, config, members, data } = order;
+pub fn serve(spec: NodeSpec) -> Result<ExitCode, Failure> {
+    let NodeSpec { node, config, members, data } = spec;
     let name = format!("n{}", members.me);
-    let folder = std::path::absolute(&data).unwrap_or(data);
-    let failed = |why: io::Error| Failure::io(format!("{name} in {}: {why}", folder.display()));
-    raise_descriptors();
-    let clients = config.clients();
-    let mut builder = Machine::builder(&name, folder.clone())
+    let dir = std::path::absolute(&data).unwrap_or(data);
+    let failed = |why: io::Error| Failure::io(format!("{name} in {}: {why}", dir.display()));
+    raise_fd_limit();
+    let clients = config.client_limits();
+    let mut builder = Machine::builder(&name, dir.clone())
         .max_connections(clients.connections)
-        .max_frame(clients.frame.max(super::FRAME));
+        .max_frame(clients.frame.max(super::MAX_FRAME));
     if let Some(me) = members.get(members.me) {
         builder = builder.bounds(&me.client_addr, clients);
     }
     let machine = builder.start().map_err(|why| match why.kind() {
         io::ErrorKind::ResourceBusy => Failure::io(format!(
             "{name}: the data directory {} is in use by another process",
-            folder.display()
+            dir.display()
         )),
         _ => failed(why),
     })?;
     // The directory exists and is locked only after the machine has started.
-    kind::claim(&folder, node.word, node.formats.clone()).map_err(failed)?;
-    info!(target: "wavetank", host = name, "starts as {} in {}", node.word, folder.display());
-    let shell = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
-    let outcome =
-        shell.and_then(|shell| shell.block_on(watch(&machine, node.word, config, members)));
-    machine.settle(GRACE);
+    kind::claim(&dir, node.name, node.formats.clone()).map_err(failed)?;
+    info!(target: "wavetank", host = name, "starts as {} in {}", node.name, dir.display());
+    let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
+    let outcome = runtime
+        .and_then(|runtime| runtime.block_on(run_until_exit(&machine, node.name, config, members)));
+    machine.settle(SHUTDOWN_TIMEOUT);
     let panics = machine.panics();
     let syncs = machine.syncs();
     machine.shutdown();
@@ -67,15 +67,15 @@ pub fn serve(order: Order) -> Result<ExitCode, Failure> {
 
 /// Runs the node until it exits or its shutdown times out, and handles signals. Returns the reason
 /// for the exit.
-async fn watch(
+async fn run_until_exit(
     machine: &Machine,
-    word: &'static str,
+    node_type: &'static str,
     config: Box<dyn Config>,
     members: Members,
 ) -> io::Result<String> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = match hangups_ignored() {
+    let mut hangup = match is_sighup_ignored() {
         true => None,
         false => Some(signal(SignalKind::hangup())?),
     };
@@ -83,32 +83,32 @@ async fn watch(
     let host = machine.host();
     let node = host.clone();
     let running = members.clone();
-    host.thread("main").spawn(word, async move {
+    host.thread("main").spawn(node_type, async move {
         let _ = tx.send(config.run(node, running).await);
     });
-    let mut asked: Option<&str> = None;
-    let mut listening = std::pin::pin!(announce(machine, &members));
-    let mut listens = false;
-    let mut overdue = std::pin::pin!(overdue(&host));
+    let mut stop_signal: Option<&str> = None;
+    let mut listening = std::pin::pin!(log_when_listening(machine, &members));
+    let mut is_listening = false;
+    let mut deadline = std::pin::pin!(shutdown_deadline(&host));
     loop {
         let signal = tokio_real::select! {
             outcome = &mut ended => {
                 outcome.unwrap_or_else(|_| Err(io::Error::other("the node's task ended without a result")))?;
-                let why = asked.map(|signal| format!("received {signal}"));
+                let why = stop_signal.map(|signal| format!("received {signal}"));
                 return Ok(why.unwrap_or_else(|| "the node exited without a signal".to_string()));
             }
-            () = &mut overdue => {
-                return Err(io::Error::other(format!("the node did not stop within {GRACE:?}")));
+            () = &mut deadline => {
+                return Err(io::Error::other(format!("the node did not stop within {SHUTDOWN_TIMEOUT:?}")));
             }
-            () = &mut listening, if !listens => {
-                listens = true;
+            () = &mut listening, if !is_listening => {
+                is_listening = true;
                 continue;
             }
             _ = interrupt.recv() => "SIGINT",
             _ = terminate.recv() => "SIGTERM",
-            () = next(&mut hangup) => "SIGHUP",
+            () = next_signal(&mut hangup) => "SIGHUP",
         };
-        if asked.replace(signal).is_some() {
+        if stop_signal.replace(signal).is_some() {
             std::process::exit(130);
         }
         info!(target: "wavetank", host = host.name(), "{signal}: shutting down");
@@ -117,7 +117,7 @@ async fn watch(
 }
 
 /// Waits for the next signal, or forever if `signals` is `None`.
-async fn next(signals: &mut Option<Signal>) {
+async fn next_signal(signals: &mut Option<Signal>) {
     match signals {
         Some(signals) => drop(signals.recv().await),
         None => pending().await,
@@ -126,7 +126,7 @@ async fn next(signals: &mut Option<Signal>) {
 
 /// Returns whether the process inherited SIGHUP as ignored, as under `nohup`, so that closing the
 /// terminal must not stop it. Returns false if `/proc` is unavailable.
-fn hangups_ignored() -> bool {
+fn is_sighup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     // Bit 0 is signal 1, which is SIGHUP.
@@ -134,10 +134,10 @@ fn hangups_ignored() -> bool {
 }
 
 /// Logs the `serves:` line once the node listens for clients, which is the last step of its boot.
-async fn announce(machine: &Machine, members: &Members) {
+async fn log_when_listening(machine: &Machine, members: &Members) {
     let Some(me) = members.get(members.me) else { return };
     while !machine.listens_at(&me.client_addr) {
-        sleep(LOOK).await;
+        sleep(LISTEN_POLL_INTERVAL).await;
     }
     info!(
         target: "wavetank",
@@ -152,14 +152,14 @@ async fn announce(machine: &Machine, members: &Members) {
 }
 
 /// Completes `SHUTDOWN_TIMEOUT` after a signal or a panic has started the shutdown.
-async fn overdue(host: &Host) {
+async fn shutdown_deadline(host: &Host) {
     host.stopping().await;
-    sleep(GRACE).await;
+    sleep(SHUTDOWN_TIMEOUT).await;
 }
 
 /// Raises the soft limit on open files to the hard limit, since every connection and file needs an
 /// fd.
-fn raise_descriptors() {
+fn raise_fd_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(why) = setrlimit(Resource::Nofile, limit) {

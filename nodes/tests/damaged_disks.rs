@@ -6,12 +6,12 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-use crate::cluster::{Cluster, real};
-use crate::process::until;
+use crate::cluster::{Cluster, run_program};
+use crate::process::wait_for;
 
 /// The segments of a node's log, oldest first.
 fn segments(cluster: &Cluster, id: u64) -> Vec<PathBuf> {
-    let dir = fs::read_dir(cluster.folder(id).join("wal")).unwrap();
+    let dir = fs::read_dir(cluster.data_dir(id).join("wal")).unwrap();
     let mut paths: Vec<PathBuf> = dir.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
@@ -24,20 +24,20 @@ fn name(path: &std::path::Path) -> String {
 
 /// Flips one bit at offset `at` of a stopped node's log segment, and asserts that the node refuses
 /// to start.
-fn refuses(cluster: &mut Cluster, id: u64, path: &PathBuf, at: usize) {
+fn assert_corruption_detected(cluster: &mut Cluster, id: u64, path: &PathBuf, at: usize) {
     let good = fs::read(path).unwrap();
     let mut bad = good.clone();
     bad[at] ^= 0x10;
     fs::write(path, &bad).unwrap();
     let before = cluster.log(id).len();
     cluster.boot(id);
-    let status = cluster.ended(id);
-    let said = cluster.log(id)[before..].to_string();
-    assert_eq!(status.code(), Some(74), "{said}");
-    let complaint = said.lines().last().unwrap_or("");
-    assert!(complaint.contains(&format!("{} is damaged at byte ", name(path))), "{said}");
-    assert!(complaint.contains(&cluster.folder(id).display().to_string()), "{said}");
-    println!("byte {at} of {}: {complaint}", name(path));
+    let status = cluster.wait_for_exit(id);
+    let output = cluster.log(id)[before..].to_string();
+    assert_eq!(status.code(), Some(74), "{output}");
+    let last_line = output.lines().last().unwrap_or("");
+    assert!(last_line.contains(&format!("{} is damaged at byte ", name(path))), "{output}");
+    assert!(last_line.contains(&cluster.data_dir(id).display().to_string()), "{output}");
+    println!("byte {at} of {}: {last_line}", name(path));
     fs::write(path, &good).unwrap();
 }
 
@@ -64,12 +64,12 @@ fn torn_tail_is_truncated_and_corruption_is_rejected() {
     cluster.put_all(&mut client, 700..760);
     for id in 1..=2 {
         let log = cluster.log(id);
-        let cut = log.lines().find(|line| line.contains("torn bytes of wal/"));
-        println!("{}", cut.unwrap_or_else(|| panic!("n{id} did not log the truncation")));
+        let truncation = log.lines().find(|line| line.contains("torn bytes of wal/"));
+        println!("{}", truncation.unwrap_or_else(|| panic!("n{id} did not log the truncation")));
     }
 
     // Corrupt durable data: in an older segment, and early in the last one.
-    cluster.agreed();
+    cluster.wait_for_convergence();
     assert_eq!(cluster.stop(3).code(), Some(0));
     let all = segments(&cluster, 3);
     assert!(all.len() >= 2, "{all:?}");
@@ -78,25 +78,25 @@ fn torn_tail_is_truncated_and_corruption_is_rejected() {
     let len = |path: &PathBuf| fs::metadata(path).unwrap().len() as usize;
     let middle = len(&first) / 2;
     let early = len(&last) / 3;
-    refuses(&mut cluster, 3, &first, middle);
-    refuses(&mut cluster, 3, &last, early);
+    assert_corruption_detected(&mut cluster, 3, &first, middle);
+    assert_corruption_detected(&mut cluster, 3, &last, early);
     cluster.put_all(&mut client, 760..800);
     cluster.boot(3);
-    cluster.agreed();
+    cluster.wait_for_convergence();
 
     // A wiped data directory is refilled from a snapshot and the log after it. This needs no new
     // writes, even under the same leader, which assumes that the node still has its entries.
     cluster.kill(3);
-    fs::remove_dir_all(cluster.folder(3)).unwrap();
+    fs::remove_dir_all(cluster.data_dir(3)).unwrap();
     let before = cluster.log(3).len();
     cluster.boot(3);
-    let agreed = cluster.agreed();
-    assert_eq!(agreed.keys, 800);
-    let came = until("a snapshot in the log", || {
-        let said = cluster.log(3)[before..].to_string();
-        said.lines().find(|line| line.contains("installed")).map(str::to_string)
+    let status = cluster.wait_for_convergence();
+    assert_eq!(status.keys, 800);
+    let installed_line = wait_for("a snapshot in the log", || {
+        let output = cluster.log(3)[before..].to_string();
+        output.lines().find(|line| line.contains("installed")).map(str::to_string)
     });
-    println!("{came}");
+    println!("{installed_line}");
     cluster.expect_all(5, 0..800);
 }
 
@@ -105,20 +105,21 @@ fn data_directory_rejects_another_node_type_or_member_list() {
     let mut cluster = Cluster::start("owners", 47, "");
     cluster.stop_all();
     let member = &cluster.members.all[0];
-    let data = cluster.folder(1).display().to_string();
+    let data = cluster.data_dir(1).display().to_string();
     let addrs = [&member.peer_addr.0, &member.client_addr.0];
     // Occupy the ports, so that a node that wrongly starts exits instead of hanging the test.
     let taken = addrs.map(|addr| TcpListener::bind(addr).unwrap());
-    let refuses = |word: &str, why: &str| {
-        let whom = ["--peers", addrs[0], "--clients", addrs[1]];
-        let output = real(&[&[word, "--me", "1", "--data", &data][..], &whom].concat());
+    let assert_rejected = |node_type: &str, why: &str| {
+        let address_flags = ["--peers", addrs[0], "--clients", addrs[1]];
+        let output =
+            run_program(&[&[node_type, "--me", "1", "--data", &data][..], &address_flags].concat());
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(74), "{stderr}");
         assert!(stderr.contains(why) && stderr.contains(&data), "{stderr}");
     };
-    refuses("broker", "this directory belongs to a store, but this node is a broker");
-    refuses("store", "made by n1 with another list of members");
+    assert_rejected("broker", "this directory belongs to a store, but this node is a broker");
+    assert_rejected("store", "made by n1 with another list of members");
     drop(taken);
     (1..=3).for_each(|id| cluster.boot(id));
-    cluster.agreed();
+    cluster.wait_for_convergence();
 }

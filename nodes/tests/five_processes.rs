@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use store::client::{Client, Outcome};
 
-use crate::cluster::{Cluster, real, value};
-use crate::process::{PATIENCE, until};
+use crate::cluster::{Cluster, run_program, value};
+use crate::process::{TIMEOUT, wait_for};
 
 /// Writes distinct keys until `stop` is set, and asserts that every put is acknowledged. Returns
 /// the client id and the number of puts.
-async fn load(mut client: Client, over: Arc<AtomicBool>) -> (u64, u64) {
+async fn load(mut client: Client, stop: Arc<AtomicBool>) -> (u64, u64) {
     let id = client.id();
     let mut op = 0;
-    while !over.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let key = format!("{id}/{op:08}");
-        let put = client.put(key.as_bytes(), op, value(id, op), PATIENCE).await;
+        let put = client.put(key.as_bytes(), op, value(id, op), TIMEOUT).await;
         assert!(matches!(put, Outcome::Ok { .. }), "{key}: {put:?}");
         op += 1;
     }
@@ -27,29 +27,29 @@ async fn load(mut client: Client, over: Arc<AtomicBool>) -> (u64, u64) {
 }
 
 /// Runs a `members` subcommand, asserts that it succeeds, and returns its stdout.
-fn members(cluster: &Cluster, words: &[&str]) -> String {
+fn members(cluster: &Cluster, args: &[&str]) -> String {
     let config = cluster.config();
-    let asks = [&["members"], words, &["--config", &config, "--within", "30s"]].concat();
-    let output = real(&asks);
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    let why = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(0), "{words:?}: {told}{why}");
-    told
+    let argv = [&["members"], args, &["--config", &config, "--within", "30s"]].concat();
+    let output = run_program(&argv);
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(0), "{args:?}: {stdout}{stderr}");
+    stdout
 }
 
 #[test]
 fn members_are_added_and_removed_under_load() {
     let settings = "voters = 3\nsnapshot_every = 100\nkeep_entries = 20\nwal_segment = \"64KiB\"\n";
-    let mut cluster = Cluster::start_of(5, "members", 50, settings);
+    let mut cluster = Cluster::start_with_size(5, "members", 50, settings);
     assert_eq!(members(&cluster, &["show"]), "voters      n1 n2 n3\n");
-    let over = Arc::new(AtomicBool::new(false));
+    let stop = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> =
-        (1..=3).map(|id| cluster.runtime.spawn(load(cluster.client(id), over.clone()))).collect();
+        (1..=3).map(|id| cluster.runtime.spawn(load(cluster.client(id), stop.clone()))).collect();
     let index = |cluster: &Cluster| {
         cluster.statuses().iter().flatten().map(|s| s.index).max().unwrap_or_default()
     };
     // Write enough that a new member needs a snapshot.
-    until("writes", || (index(&cluster) > 300).then_some(()));
+    wait_for("writes", || (index(&cluster) > 300).then_some(()));
     assert!(members(&cluster, &["add", "4", "--learner"]).starts_with("done"));
     assert_eq!(members(&cluster, &["show"]), "voters      n1 n2 n3\nlearners    n4\n");
     members(&cluster, &["add", "4", "5"]);
@@ -57,17 +57,19 @@ fn members_are_added_and_removed_under_load() {
     let leader = cluster.leader();
     let other = leader % 5 + 1;
     members(&cluster, &["remove", &leader.to_string(), &other.to_string()]);
-    let stay: Vec<u64> = (1..=5).filter(|id| ![leader, other].contains(id)).collect();
-    let named: Vec<String> = stay.iter().map(|id| format!("n{id}")).collect();
+    let remaining: Vec<u64> = (1..=5).filter(|id| ![leader, other].contains(id)).collect();
+    let named: Vec<String> = remaining.iter().map(|id| format!("n{id}")).collect();
     assert_eq!(members(&cluster, &["show"]), format!("voters      {}\n", named.join(" ")));
     cluster.kill(leader);
     cluster.kill(other);
     let before = index(&cluster);
-    until("writes without the removed members", || (index(&cluster) > before + 100).then_some(()));
-    over.store(true, Ordering::Relaxed);
+    wait_for("writes without the removed members", || {
+        (index(&cluster) > before + 100).then_some(())
+    });
+    stop.store(true, Ordering::Relaxed);
     let all: Vec<_> = clients.into_iter().map(|c| cluster.runtime.block_on(c).unwrap()).collect();
     // One remaining member may fail, since two of three are a majority.
-    cluster.kill(stay[0]);
+    cluster.kill(remaining[0]);
     for (id, ops) in &all {
         assert!(*ops > 0);
         cluster.expect_all(*id, 0..*ops);

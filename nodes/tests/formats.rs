@@ -9,38 +9,38 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Mutex;
 
-use broker::Place;
-use broker::client::{Cluster, Consumer, Patience};
+use broker::PartitionId;
+use broker::client::{Cluster, Consumer, FetchOptions};
 use host::real::Machine;
 use host::{Addr, Member, Members};
 use rustix::process::Signal;
 use tokio_real::runtime::Runtime;
 
-use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
+use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, program, wait_for};
 
 /// Returns a node type's fixture directory for each format, with the output that a client read from
 /// it.
-fn released(kind: &str) -> Vec<(PathBuf, String)> {
+fn fixtures(kind: &str) -> Vec<(PathBuf, String)> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
     let formats = (1..).map(|format| all.join(format!("{kind}_{format}")));
-    let found = |folder: PathBuf| {
-        let said = fs::read_to_string(folder.with_extension("txt")).unwrap();
-        (folder, said)
+    let found = |data_dir: PathBuf| {
+        let expected = fs::read_to_string(data_dir.with_extension("txt")).unwrap();
+        (data_dir, expected)
     };
-    formats.take_while(|folder| folder.exists()).map(found).collect()
+    formats.take_while(|data_dir| data_dir.exists()).map(found).collect()
 }
 
 /// Returns the contents of all files under a directory, by relative path.
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(next) = folders.pop() {
+    let mut pending = vec![data_dir.to_path_buf()];
+    while let Some(next) = pending.pop() {
         for entry in fs::read_dir(next).unwrap() {
             let path = entry.unwrap().path();
             match path.is_dir() {
-                true => folders.push(path),
+                true => pending.push(path),
                 false => {
-                    let name = path.strip_prefix(folder).unwrap().to_path_buf();
+                    let name = path.strip_prefix(data_dir).unwrap().to_path_buf();
                     all.insert(name, fs::read(&path).unwrap());
                 }
             }
@@ -54,13 +54,13 @@ struct Node {
     kind: &'static str,
     addrs: [String; 2],
     running: Option<Process>,
-    dir: Folder,
+    dir: TestDir,
 }
 
 impl Node {
-    fn copy(kind: &'static str, of: &Path, what: &str) -> Node {
-        let dir = Folder::new(&format!("{kind}-{what}"));
-        for (name, bytes) in files(of) {
+    fn copy(kind: &'static str, source: &Path, label: &str) -> Node {
+        let dir = TestDir::new(&format!("{kind}-{label}"));
+        for (name, bytes) in files(source) {
             let path = dir.join("n1").join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, bytes).unwrap();
@@ -69,21 +69,23 @@ impl Node {
         Node { kind, addrs: [7001, 8001].map(|port| address(net, port)), running: None, dir }
     }
 
-    fn folder(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.dir.join("n1")
     }
 
-    fn node(&self) -> Command {
+    fn command(&self) -> Command {
         let mut command = program(&[self.kind, "--me", "1"]);
-        command.arg("--data").arg(self.folder());
+        command.arg("--data").arg(self.data_dir());
         command.args(["--peers", &self.addrs[0], "--clients", &self.addrs[1]]);
         command
     }
 
     fn start(&mut self) {
         let log = File::create(self.dir.log_file("n1")).unwrap();
-        self.running = Some(Process::start(self.node().stderr(log)));
-        until("the node to start serving", || self.dir.log("n1").contains("serves:").then_some(()));
+        self.running = Some(Process::start(self.command().stderr(log)));
+        wait_for("the node to start serving", || {
+            self.dir.log("n1").contains("serves:").then_some(())
+        });
     }
 
     fn stop(&mut self) {
@@ -92,55 +94,55 @@ impl Node {
     }
 
     /// Runs a store client command, asserts that it succeeds, and returns its stdout.
-    fn ask(&self, words: &[&str]) -> String {
-        let asked = [words, &["--clients", &self.addrs[1], "--within", "60s"]].concat();
-        let Output { status, stdout, stderr } = program(&asked).output().unwrap();
+    fn run_client(&self, args: &[&str]) -> String {
+        let argv = [args, &["--clients", &self.addrs[1], "--within", "60s"]].concat();
+        let Output { status, stdout, stderr } = program(&argv).output().unwrap();
         let out = String::from_utf8_lossy(&stdout);
         let err = String::from_utf8_lossy(&stderr);
-        assert_eq!(status.code(), Some(0), "{words:?}: {out}{err}");
+        assert_eq!(status.code(), Some(0), "{args:?}: {out}{err}");
         out.into_owned()
     }
 }
 
 #[test]
 fn released_store_formats_open_without_data_loss() {
-    let _alone = alone();
-    for (number, (folder, said)) in (1..).zip(released("store")) {
-        let mut node = Node::copy("store", &folder, &format!("format-{number}"));
+    let _exclusive = exclusive();
+    for (number, (data_dir, expected)) in (1..).zip(fixtures("store")) {
+        let mut node = Node::copy("store", &data_dir, &format!("format-{number}"));
         node.start();
-        assert_eq!(node.ask(&["range"]), said);
-        node.ask(&["put", "~new", "value"]);
+        assert_eq!(node.run_client(&["range"]), expected);
+        node.run_client(&["put", "~new", "value"]);
         node.stop();
         node.start();
-        let now = node.ask(&["range"]);
-        let new = now.strip_prefix(&said).expect("the old keys, followed by the new one");
+        let now = node.run_client(&["range"]);
+        let new = now.strip_prefix(&expected).expect("the old keys, followed by the new one");
         assert!(new.starts_with("~new\t") && new.lines().count() == 1, "{new}");
         node.stop();
-        println!("{}: {} keys, unchanged", folder.display(), said.lines().count());
+        println!("{}: {} keys, unchanged", data_dir.display(), expected.lines().count());
     }
 }
 
 /// Runs `query` with a temporary client of the broker.
-fn client<T>(node: &Node, ask: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T {
+fn with_client<T>(node: &Node, query: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T {
     let [peer, client] = node.addrs.clone().map(Addr);
     let members = Members { me: 0, all: vec![Member::new(1, peer, client)] };
     let machine = Machine::diskless("reader").start().unwrap();
     let host = machine.host();
     let thread = machine.host().thread("reader");
     let cluster = Cluster::new(&host, &thread, &members, 0);
-    let consumer = Consumer::new(&host, &thread, &cluster, Patience::default());
-    let answer = Runtime::new().unwrap().block_on(ask(&cluster, &consumer));
+    let consumer = Consumer::new(&host, &thread, &cluster, FetchOptions::default());
+    let result = Runtime::new().unwrap().block_on(query(&cluster, &consumer));
     drop((consumer, cluster));
     machine.shutdown();
-    answer
+    result
 }
 
 /// Returns all records of a topic, one per line: partition, offset, value.
 async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     let lines = Mutex::new(String::new());
     for partition in 0..cluster.topic(topic).await {
-        let place = Place::new(topic, partition);
-        let read = consumer.read_all(&place, PATIENCE, |fetched| {
+        let place = PartitionId::new(topic, partition);
+        let read = consumer.read_all(&place, TIMEOUT, |fetched| {
             for (offset, value) in fetched.records {
                 let line = format!("{partition} {offset} {}\n", String::from_utf8_lossy(&value));
                 lines.lock().unwrap().push_str(&line);
@@ -153,82 +155,82 @@ async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
 
 /// Returns all records of the topic `records`, and a new producer id.
 fn records(node: &Node) -> (String, i64) {
-    client(node, async |cluster, consumer| {
+    with_client(node, async |cluster, consumer| {
         let lines = lines(cluster, consumer, "records").await;
-        (lines, cluster.producer_id(PATIENCE).await.unwrap().0)
+        (lines, cluster.producer_id(TIMEOUT).await.unwrap().0)
     })
 }
 
 /// Returns the records of the recreated topic `again`, and the group's committed offset in it.
-fn again(node: &Node) -> (String, Option<i64>) {
-    client(node, async |cluster, consumer| {
+fn recreated_topic(node: &Node) -> (String, Option<i64>) {
+    with_client(node, async |cluster, consumer| {
         let lines = lines(cluster, consumer, "again").await;
-        let place = Place::new("again", 0);
-        let reached = cluster.committed("readers", &[place], PATIENCE).await;
-        (lines, reached.map(|all| all[0].1))
+        let place = PartitionId::new("again", 0);
+        let offset = cluster.committed("readers", &[place], TIMEOUT).await;
+        (lines, offset.map(|all| all[0].1))
     })
 }
 
 #[test]
 fn released_broker_formats_open_without_data_loss() {
-    let _alone = alone();
-    for (number, (folder, said)) in (1..).zip(released("broker")) {
-        let mut node = Node::copy("broker", &folder, &format!("format-{number}"));
-        let before = files(&folder);
+    let _exclusive = exclusive();
+    for (number, (data_dir, expected)) in (1..).zip(fixtures("broker")) {
+        let mut node = Node::copy("broker", &data_dir, &format!("format-{number}"));
+        let before = files(&data_dir);
         // The last producer id that `formats/write` used.
         let mut latest = 4000;
         for _ in 0..2 {
             node.start();
             let (records, producer) = records(&node);
-            assert_eq!(records, said);
+            assert_eq!(records, expected);
             assert!(producer > latest, "a producer id is never reused");
             latest = producer;
             node.stop();
-            let after = files(&node.folder());
+            let after = files(&node.data_dir());
             for (name, bytes) in before.iter().filter(|(name, _)| name.starts_with("log")) {
                 let kept = after.get(name).is_some_and(|now| now.starts_with(bytes));
                 assert!(kept, "{} was modified", name.display());
             }
         }
-        println!("{}: {} records, unchanged", folder.display(), said.lines().count());
+        println!("{}: {} records, unchanged", data_dir.display(), expected.lines().count());
     }
 }
 
 /// Covers the state that format 1 could not represent: see the end of `formats/write`.
 #[test]
 fn log_start_offset_and_committed_offsets_are_restored() {
-    let _alone = alone();
-    let (folder, _) = released("broker").swap_remove(1);
+    let _exclusive = exclusive();
+    let (data_dir, _) = fixtures("broker").swap_remove(1);
     // Use different addresses than the other broker test.
     let addrs = [7001, 8001].map(|port| address(60, port));
-    let mut node = Node { addrs, ..Node::copy("broker", &folder, "format-2-more") };
+    let mut node = Node { addrs, ..Node::copy("broker", &data_dir, "format-2-more") };
     for _ in 0..2 {
         node.start();
-        let (lines, reached) = again(&node);
-        let there: String = (5..9).map(|n| format!("0 {n} there-{n}\n")).collect();
-        assert_eq!((lines, reached), (there, Some(7)));
+        let (lines, offset) = recreated_topic(&node);
+        let expected: String = (5..9).map(|n| format!("0 {n} there-{n}\n")).collect();
+        assert_eq!((lines, offset), (expected, Some(7)));
         node.stop();
     }
 }
 
 #[test]
 fn future_format_is_rejected_and_left_untouched() {
-    let _alone = alone();
+    let _exclusive = exclusive();
     for kind in ["store", "broker"] {
-        let (folder, _) = released(kind).pop().expect("a format");
-        let node = Node::copy(kind, &folder, "later");
-        fs::write(node.folder().join("kind"), format!("{kind} 1000\n")).unwrap();
-        let before = files(&node.folder());
-        let Output { status, stderr, .. } = node.node().output().unwrap();
-        let said = String::from_utf8_lossy(&stderr);
-        let read = if kind == "store" { "format 1" } else { "formats 1 to 2" };
-        let sentence = format!(
+        let (data_dir, _) = fixtures(kind).pop().expect("a format");
+        let node = Node::copy(kind, &data_dir, "later");
+        fs::write(node.data_dir().join("kind"), format!("{kind} 1000\n")).unwrap();
+        let before = files(&node.data_dir());
+        let Output { status, stderr, .. } = node.command().output().unwrap();
+        let message = String::from_utf8_lossy(&stderr);
+        let supported = if kind == "store" { "format 1" } else { "formats 1 to 2" };
+        let expected = format!(
             "wavetank-node: n1 in {}: this directory was written by a {kind} in format 1000, but \
-             this version only reads {read}; run the version that wrote it\n",
-            node.folder().display()
+             this version only reads {supported}; run the version that wrote it\n",
+            node.data_dir().display()
         );
-        assert_eq!((status.code(), &*said), (Some(74), &*sentence));
-        assert_eq!(files(&node.folder()), before, "no file is modified");
-        print!("{said}");
+        assert_eq!((status.code(), &*message), (Some(74), &*expected));
+        assert_eq!(files(&node.data_dir()), before, "no file is modified");
+        print!("{message}");
     }
 }

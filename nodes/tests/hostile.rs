@@ -18,19 +18,19 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::process::Signal;
 
-use crate::process::{Folder, PATIENCE, Process, address, alone, memory, program, until};
+use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, memory, program, wait_for};
 
 /// How long a response may take.
-const PROMPT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the host waits for the rest of a message, plus a margin.
-const SLOW: Duration = Duration::from_secs(35);
+const PARTIAL_FRAME_TIMEOUT: Duration = Duration::from_secs(35);
 /// The most memory that one malicious message may cost: two copies of it (as received, and as
 /// copied for parsing), and the 16 MiB that a codec may need.
-const ROOM_KB: u64 = 24 << 10;
+const MAX_GROWTH_KB: u64 = 24 << 10;
 /// The most memory that a flood of 600 MB of records may cost. About 32 MB is expected: two waiting
 /// commits of 5 MB and one being written, 8 MiB cached for readers, and per connection one message
 /// being read and one held back.
-const FLOOD_KB: u64 = 48 << 10;
+const MAX_FLOOD_GROWTH_KB: u64 = 48 << 10;
 
 const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
@@ -41,13 +41,13 @@ const API_VERSIONS: i16 = 18;
 /// A broker process and its files, both removed when the test ends.
 struct Broker {
     process: Process,
-    dir: Folder,
+    dir: TestDir,
     addr: String,
 }
 
 impl Broker {
     fn start() -> Broker {
-        let dir = Folder::new("hostile");
+        let dir = TestDir::new("hostile");
         let addr = address(46, 9092);
         let mut node = program(&["broker", "--me", "1", "--clients", &addr]);
         node.args(["--peers", &address(46, 9192)]).arg("--data").arg(dir.join("n1"));
@@ -56,17 +56,17 @@ impl Broker {
         // With one arena per thread, glibc's allocator retains up to twice as much memory.
         node.env("MALLOC_ARENA_MAX", "1").stderr(File::create(dir.log_file("n1")).unwrap());
         let broker = Broker { process: Process::start(&mut node), dir, addr };
-        until("the broker to start serving", || {
+        wait_for("the broker to start serving", || {
             broker.dir.log("n1").contains("serves:").then_some(())
         });
         broker
     }
 
     fn connect(&self) -> TcpStream {
-        let raw = TcpStream::connect(&self.addr).unwrap();
-        raw.set_read_timeout(Some(PROMPT)).unwrap();
-        raw.set_write_timeout(Some(PROMPT)).unwrap();
-        raw
+        let stream = TcpStream::connect(&self.addr).unwrap();
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+        stream
     }
 
     fn memory(&self, line: &str) -> u64 {
@@ -74,7 +74,7 @@ impl Broker {
     }
 
     /// Resets the process's peak RSS (`VmHWM`).
-    fn forget_peak(&self) {
+    fn reset_peak_rss(&self) {
         std::fs::write(format!("/proc/{}/clear_refs", self.process.id()), "5").unwrap();
     }
 }
@@ -96,30 +96,31 @@ fn metadata() -> Vec<u8> {
 
 /// Builds a Produce v3 request for partition 0 of `t`, with `declared_len` as the length of the
 /// records.
-fn produce_saying(acks: i16, said: i32, records: &[u8]) -> Vec<u8> {
+fn produce_with_length(acks: i16, declared_len: i32, records: &[u8]) -> Vec<u8> {
     let none = (-1i16).to_be_bytes();
     let one = 1i32.to_be_bytes();
     let acks = acks.to_be_bytes();
     let head = [&none[..], &acks, &5000i32.to_be_bytes(), &one, &[0, 1], b"t", &one].concat();
-    let body = [&head[..], &0i32.to_be_bytes(), &said.to_be_bytes(), records].concat();
+    let body = [&head[..], &0i32.to_be_bytes(), &declared_len.to_be_bytes(), records].concat();
     request(PRODUCE, 3, &body)
 }
 
 fn produce(records: &[u8]) -> Vec<u8> {
-    produce_saying(1, records.len() as i32, records)
+    produce_with_length(1, records.len() as i32, records)
 }
 
 /// Builds a Fetch v4 request for partition 0 of `t`, from offset 0.
-fn fetch(wait: i32, least: i32, most: i32) -> Vec<u8> {
+fn fetch(max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Vec<u8> {
     let numbers = |all: &[i32]| all.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
-    let limits = [numbers(&[-1, wait, least, most]), vec![0], numbers(&[1])].concat();
-    let part = [numbers(&[1, 0]), 0i64.to_be_bytes().to_vec(), numbers(&[most])].concat();
+    let limits =
+        [numbers(&[-1, max_wait_ms, min_bytes, max_bytes]), vec![0], numbers(&[1])].concat();
+    let part = [numbers(&[1, 0]), 0i64.to_be_bytes().to_vec(), numbers(&[max_bytes])].concat();
     request(FETCH, 4, &[&limits[..], &[0, 1], b"t", &part].concat())
 }
 
 /// Builds a ListOffsets v1 request that repeats a timestamp lookup in partition 0 of `t`, `times`
 /// times.
-fn asks_for_time(times: i32) -> Vec<u8> {
+fn list_offsets(times: i32) -> Vec<u8> {
     let part = [&0i32.to_be_bytes()[..], &(1i64 << 62).to_be_bytes()].concat();
     let head = [&(-1i32).to_be_bytes()[..], &1i32.to_be_bytes(), &[0, 1], b"t"].concat();
     request(
@@ -131,17 +132,17 @@ fn asks_for_time(times: i32) -> Vec<u8> {
 
 /// Builds a record batch with a valid CRC, however invalid its contents are.
 fn batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
-    let mut summed = codec.to_be_bytes().to_vec();
-    summed.extend((count.wrapping_sub(1)).to_be_bytes());
-    summed.extend([0; 16]);
-    summed.extend([0xff; 14]);
-    summed.extend(count.to_be_bytes());
-    summed.extend(records);
+    let mut checksummed = codec.to_be_bytes().to_vec();
+    checksummed.extend((count.wrapping_sub(1)).to_be_bytes());
+    checksummed.extend([0; 16]);
+    checksummed.extend([0xff; 14]);
+    checksummed.extend(count.to_be_bytes());
+    checksummed.extend(records);
     let mut batch = vec![0; 8];
-    batch.extend((9 + summed.len() as i32).to_be_bytes());
+    batch.extend((9 + checksummed.len() as i32).to_be_bytes());
     batch.extend([0xff, 0xff, 0xff, 0xff, 2]);
-    batch.extend(crc32c::crc32c(&summed).to_be_bytes());
-    batch.extend(summed);
+    batch.extend(crc32c::crc32c(&checksummed).to_be_bytes());
+    batch.extend(checksummed);
     batch
 }
 
@@ -169,25 +170,25 @@ fn zstd_window() -> Vec<u8> {
 
 /// How the broker reacted to a request.
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum Reaction {
     /// The broker closed the connection.
     Closed,
     /// A complete response, with its error code, if any.
-    Whole(Option<i16>),
+    Response(Option<i16>),
     /// No response before the timeout.
-    Silence,
+    TimedOut,
 }
 
 /// Reads one response, and returns its body after the correlation id.
-fn answer(raw: &mut TcpStream) -> Result<Vec<u8>, Answer> {
+fn read_response(stream: &mut TcpStream) -> Result<Vec<u8>, Reaction> {
     let ended = |why: std::io::Error| match why.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::Silence,
-        _ => Answer::Closed,
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => Reaction::TimedOut,
+        _ => Reaction::Closed,
     };
     let mut len = [0; 4];
-    raw.read_exact(&mut len).map_err(ended)?;
+    stream.read_exact(&mut len).map_err(ended)?;
     let mut body = vec![0; i32::from_be_bytes(len).try_into().unwrap()];
-    raw.read_exact(&mut body).map_err(ended)?;
+    stream.read_exact(&mut body).map_err(ended)?;
     assert_eq!(&body[..4], [0, 0, 0, 7], "the correlation id");
     Ok(body.split_off(4))
 }
@@ -199,22 +200,22 @@ fn error_at(body: &[u8], at: usize) -> Option<i16> {
 
 /// The offset of the error code in a Produce response: after topic count, name, partition count and
 /// partition.
-const OF_PRODUCE: usize = 4 + 3 + 4 + 4;
+const PRODUCE_ERROR_AT: usize = 4 + 3 + 4 + 4;
 
 /// The offset of the second entry's error code in a ListOffsets response: after topic count, name,
 /// partition count, the whole first entry, and partition.
-const OF_SECOND_OFFSET: usize = 4 + 3 + 4 + 22 + 4;
+const SECOND_LIST_OFFSETS_ERROR_AT: usize = 4 + 3 + 4 + 22 + 4;
 
 /// A malicious message: its description, its bytes, and the offset of the error code in its
 /// response.
-type Row = (&'static str, Vec<u8>, usize);
+type Case = (&'static str, Vec<u8>, usize);
 
-fn rows() -> Vec<Row> {
+fn cases() -> Vec<Case> {
     let good = batch(0, 1, &RECORD);
     let mut wrong = good.clone();
     wrong[20] ^= 1;
-    let mut cut = good.clone();
-    cut[8..12].copy_from_slice(&1_000_000i32.to_be_bytes());
+    let mut truncated = good.clone();
+    truncated[8..12].copy_from_slice(&1_000_000i32.to_be_bytes());
     let overlong = [&[0xff; 10][..], &[0x7f], &RECORD[1..]].concat();
     let tags = {
         let head = [METADATA.to_be_bytes(), 9i16.to_be_bytes()].concat();
@@ -230,167 +231,176 @@ fn rows() -> Vec<Row> {
         ("2^32-1 tagged fields", tags, usize::MAX),
         (
             "a declared records length of 2^31-1 bytes",
-            produce_saying(1, i32::MAX, &good),
-            OF_PRODUCE,
+            produce_with_length(1, i32::MAX, &good),
+            PRODUCE_ERROR_AT,
         ),
-        ("a truncated batch", produce(&cut), OF_PRODUCE),
-        ("a batch with a wrong checksum", produce(&wrong), OF_PRODUCE),
+        ("a truncated batch", produce(&truncated), PRODUCE_ERROR_AT),
+        ("a batch with a wrong checksum", produce(&wrong), PRODUCE_ERROR_AT),
         (
             "a batch that declares 2^31-1 records but has 1",
             produce(&batch(0, i32::MAX, &RECORD)),
-            OF_PRODUCE,
+            PRODUCE_ERROR_AT,
         ),
-        ("a record length of eleven bytes", produce(&batch(0, 1, &overlong)), OF_PRODUCE),
-        ("256 MiB of zeros in gzip", produce(&batch(1, 1, &gzip_bomb(&[]))), OF_PRODUCE),
+        ("a record length of eleven bytes", produce(&batch(0, 1, &overlong)), PRODUCE_ERROR_AT),
+        ("256 MiB of zeros in gzip", produce(&batch(1, 1, &gzip_bomb(&[]))), PRODUCE_ERROR_AT),
         (
             "a record of 256 MiB in gzip",
             produce(&batch(1, 1, &gzip_bomb(&LONG_RECORD))),
-            OF_PRODUCE,
+            PRODUCE_ERROR_AT,
         ),
-        ("a zstd window of 2 GiB", produce(&batch(4, 1, &zstd_window())), OF_PRODUCE),
-        ("30,000 timestamp lookups in one partition", asks_for_time(30_000), OF_SECOND_OFFSET),
+        ("a zstd window of 2 GiB", produce(&batch(4, 1, &zstd_window())), PRODUCE_ERROR_AT),
+        (
+            "30,000 timestamp lookups in one partition",
+            list_offsets(30_000),
+            SECOND_LIST_OFFSETS_ERROR_AT,
+        ),
         ("ApiVersions of version 99", request(API_VERSIONS, 99, &[]), 0),
         ("a request with API key 32767", request(i16::MAX, 0, &[]), 0),
     ]
 }
 
 /// Prints one row of the results table. Returns the peak memory growth in kB.
-fn tell(broker: &Broker, what: &str, answer: &Answer, begin: Instant, before: u64) -> u64 {
+fn print_row(broker: &Broker, what: &str, reaction: &Reaction, begin: Instant, before: u64) -> u64 {
     let grown = broker.memory("VmHWM").saturating_sub(before);
-    let answer = match answer {
-        Answer::Closed => "closed".to_string(),
-        Answer::Whole(Some(code)) => format!("error {code}"),
-        Answer::Whole(None) => "response".to_string(),
-        Answer::Silence => "timeout".to_string(),
+    let reaction = match reaction {
+        Reaction::Closed => "closed".to_string(),
+        Reaction::Response(Some(code)) => format!("error {code}"),
+        Reaction::Response(None) => "response".to_string(),
+        Reaction::TimedOut => "timeout".to_string(),
     };
     let time = begin.elapsed();
     let after = broker.memory("VmRSS") as i64 - before as i64;
-    println!("{what:48} {answer:10} {:9.1} ms {grown:7} kB {after:7} kB", time.as_secs_f64() * 1e3);
+    println!(
+        "{what:48} {reaction:10} {:9.1} ms {grown:7} kB {after:7} kB",
+        time.as_secs_f64() * 1e3
+    );
     grown
 }
 
 /// Runs `work`, prints its result, and asserts that memory grows by at most `MAX_GROWTH_KB`.
-fn measured(broker: &Broker, what: &str, work: impl FnOnce() -> Answer) -> Answer {
-    measured_within(ROOM_KB, broker, what, work)
+fn measured(broker: &Broker, what: &str, work: impl FnOnce() -> Reaction) -> Reaction {
+    measured_within(MAX_GROWTH_KB, broker, what, work)
 }
 
 fn measured_within(
-    room: u64,
+    max_growth_kb: u64,
     broker: &Broker,
     what: &str,
-    work: impl FnOnce() -> Answer,
-) -> Answer {
-    broker.forget_peak();
+    work: impl FnOnce() -> Reaction,
+) -> Reaction {
+    broker.reset_peak_rss();
     let before = broker.memory("VmRSS");
     let begin = Instant::now();
-    let answer = work();
-    let grown = tell(broker, what, &answer, begin, before);
-    assert!(grown <= room, "{what}: {grown} kB");
-    answer
+    let reaction = work();
+    let grown = print_row(broker, what, &reaction, begin, before);
+    assert!(grown <= max_growth_kb, "{what}: {grown} kB");
+    reaction
 }
 
 /// Sends one message on a new connection, and reads the response.
-fn one(broker: &Broker, bytes: &[u8], error: usize) -> Answer {
-    let mut raw = broker.connect();
+fn send_one(broker: &Broker, bytes: &[u8], error: usize) -> Reaction {
+    let mut stream = broker.connect();
     // Ignore write errors: the broker may close the connection after the first bytes.
-    let _ = raw.write_all(bytes);
-    match answer(&mut raw) {
-        Ok(body) => Answer::Whole(error_at(&body, error).filter(|code| *code != 0)),
-        Err(answer) => answer,
+    let _ = stream.write_all(bytes);
+    match read_response(&mut stream) {
+        Ok(body) => Reaction::Response(error_at(&body, error).filter(|code| *code != 0)),
+        Err(reaction) => reaction,
     }
 }
 
 /// Sends requests without reading the responses, for as long as the broker accepts them.
-fn never_reads(broker: &Broker) -> Answer {
-    let mut raw = broker.connect();
+fn never_reads(broker: &Broker) -> Reaction {
+    let mut stream = broker.connect();
     let requests = fetch(0, 0, i32::MAX).repeat(1000);
-    raw.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
+    stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
     for _ in 0..200 {
-        match raw.write_all(&requests) {
+        match stream.write_all(&requests) {
             Ok(()) => {}
-            Err(why) if why.kind() == ErrorKind::WouldBlock => return Answer::Silence,
-            Err(_) => return Answer::Closed,
+            Err(why) if why.kind() == ErrorKind::WouldBlock => return Reaction::TimedOut,
+            Err(_) => return Reaction::Closed,
         }
     }
-    Answer::Whole(None)
+    Reaction::Response(None)
 }
 
 /// Produces records faster than the disk can write them, from four clients with `acks=0`. Each then
 /// sends a Metadata request, whose response shows that the broker has read everything.
-fn flood(broker: &Broker) -> Answer {
+fn flood(broker: &Broker) -> Reaction {
     let record =
         [&[0x90, 0x89, 0x7a, 0, 0, 0, 1, 0x80, 0x89, 0x7a][..], &[b'v'; 1_000_000], &[0]].concat();
     let records = batch(0, 1, &record);
     let write = || {
-        let mut raw = broker.connect();
-        let frame = produce_saying(0, records.len() as i32, &records);
-        raw.set_write_timeout(Some(PATIENCE)).unwrap();
-        raw.set_read_timeout(Some(PATIENCE)).unwrap();
-        (0..150).for_each(|_| raw.write_all(&frame).unwrap());
-        raw.write_all(&metadata()).unwrap();
-        answer(&mut raw).map_or_else(|ended| ended, |_| Answer::Whole(None))
+        let mut stream = broker.connect();
+        let frame = produce_with_length(0, records.len() as i32, &records);
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        (0..150).for_each(|_| stream.write_all(&frame).unwrap());
+        stream.write_all(&metadata()).unwrap();
+        read_response(&mut stream).map_or_else(|ended| ended, |_| Reaction::Response(None))
     };
     std::thread::scope(|scope| {
         let all: Vec<_> = (0..4).map(|_| scope.spawn(write)).collect();
-        let told = all.into_iter().map(|one| one.join().unwrap());
-        told.fold(Answer::Whole(None), |all, one| if one == all { all } else { one })
+        let response = all.into_iter().map(|one| one.join().unwrap());
+        response.fold(Reaction::Response(None), |all, one| if one == all { all } else { one })
     })
 }
 
 /// Opens `count` idle connections. Returns `Closed` if the broker closes at least half of them.
-fn crowd(broker: &Broker, count: usize) -> Answer {
+fn open_idle_connections(broker: &Broker, count: usize) -> Reaction {
     let mut all: Vec<TcpStream> = (0..count).map(|_| broker.connect()).collect();
     let mut closed = 0;
-    for raw in &mut all {
-        raw.set_nonblocking(true).unwrap();
+    for stream in &mut all {
+        stream.set_nonblocking(true).unwrap();
         // An evicted connection is reset.
-        closed += usize::from(match raw.read(&mut [0; 1]) {
+        closed += usize::from(match stream.read(&mut [0; 1]) {
             Ok(read) => read == 0,
             Err(why) => why.kind() != ErrorKind::WouldBlock,
         });
     }
-    if closed >= count / 2 { Answer::Closed } else { Answer::Silence }
+    if closed >= count / 2 { Reaction::Closed } else { Reaction::TimedOut }
 }
 
 /// Asserts that a record can be produced and fetched.
-fn serves(broker: &Broker) {
-    until("the topic to have a leader", || {
-        let mut raw = broker.connect();
-        raw.write_all(&metadata()).unwrap();
-        answer(&mut raw).unwrap();
-        raw.write_all(&produce(&batch(0, 1, &RECORD))).unwrap();
-        let told = answer(&mut raw).unwrap();
-        (error_at(&told, OF_PRODUCE) == Some(0)).then_some(())
+fn assert_round_trip(broker: &Broker) {
+    wait_for("the topic to have a leader", || {
+        let mut stream = broker.connect();
+        stream.write_all(&metadata()).unwrap();
+        read_response(&mut stream).unwrap();
+        stream.write_all(&produce(&batch(0, 1, &RECORD))).unwrap();
+        let response = read_response(&mut stream).unwrap();
+        (error_at(&response, PRODUCE_ERROR_AT) == Some(0)).then_some(())
     });
-    let mut raw = broker.connect();
-    raw.write_all(&fetch(100, 1, 1 << 20)).unwrap();
-    let told = answer(&mut raw).unwrap();
-    assert!(told.windows(RECORD.len()).any(|some| some == RECORD), "{told:?}");
+    let mut stream = broker.connect();
+    stream.write_all(&fetch(100, 1, 1 << 20)).unwrap();
+    let response = read_response(&mut stream).unwrap();
+    assert!(response.windows(RECORD.len()).any(|some| some == RECORD), "{response:?}");
 }
 
 /// Starts slow attacks, which trickle single bytes of a message that never completes. They run
 /// concurrently with the other cases.
-fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, Duration)>> {
-    let attack = |what: &'static str, at_once: usize, pause: Duration| {
-        let mut raw = broker.connect();
+fn start_slow_attacks(
+    broker: &Broker,
+) -> Vec<std::thread::JoinHandle<(&'static str, Reaction, Duration)>> {
+    let attack = |what: &'static str, initial_bytes: usize, pause: Duration| {
+        let mut stream = broker.connect();
         let bytes = produce(&vec![0; 1_000_000]);
         // Send a complete request first, so that this connection is not evicted in favour of the
         // idle ones.
-        raw.write_all(&metadata()).unwrap();
-        answer(&mut raw).unwrap();
+        stream.write_all(&metadata()).unwrap();
+        read_response(&mut stream).unwrap();
         std::thread::spawn(move || {
             let begin = Instant::now();
-            let _ = raw.write_all(&bytes[..at_once]);
-            raw.set_read_timeout(Some(pause)).unwrap();
-            for byte in &bytes[at_once..] {
-                if begin.elapsed() > SLOW || raw.write_all(&[*byte]).is_err() {
+            let _ = stream.write_all(&bytes[..initial_bytes]);
+            stream.set_read_timeout(Some(pause)).unwrap();
+            for byte in &bytes[initial_bytes..] {
+                if begin.elapsed() > PARTIAL_FRAME_TIMEOUT || stream.write_all(&[*byte]).is_err() {
                     break;
                 }
-                if let Err(Answer::Closed) = answer(&mut raw) {
-                    return (what, Answer::Closed, begin.elapsed());
+                if let Err(Reaction::Closed) = read_response(&mut stream) {
+                    return (what, Reaction::Closed, begin.elapsed());
                 }
             }
-            (what, Answer::Silence, begin.elapsed())
+            (what, Reaction::TimedOut, begin.elapsed())
         })
     };
     vec![
@@ -401,62 +411,65 @@ fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, D
 
 #[test]
 fn malicious_messages_are_rejected_with_bounded_memory() {
-    let _alone = alone();
+    let _exclusive = exclusive();
     let broker = Broker::start();
-    serves(&broker);
-    let calm = broker.memory("VmRSS");
-    let slow = slow(&broker);
+    assert_round_trip(&broker);
+    let baseline_rss = broker.memory("VmRSS");
+    let slow = start_slow_attacks(&broker);
     println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "response", "time", "peak", "retained");
-    for (what, bytes, error) in rows() {
+    for (what, bytes, error) in cases() {
         let begin = Instant::now();
-        let answer = measured(&broker, what, || one(&broker, &bytes, error));
-        let refused = matches!(answer, Answer::Closed | Answer::Whole(Some(_)));
-        assert!(refused && begin.elapsed() < PROMPT, "{what}: {answer:?}");
+        let reaction = measured(&broker, what, || send_one(&broker, &bytes, error));
+        let refused = matches!(reaction, Reaction::Closed | Reaction::Response(Some(_)));
+        assert!(refused && begin.elapsed() < RESPONSE_TIMEOUT, "{what}: {reaction:?}");
     }
-    let wants = "a fetch with max_bytes of 2^31-1";
-    let answer = measured(&broker, wants, || one(&broker, &fetch(0, 0, i32::MAX), usize::MAX));
-    assert_eq!(answer, Answer::Whole(None));
-    let waits = "a fetch that waits 24 days for 2^31-1 bytes";
-    measured(&broker, waits, || one(&broker, &fetch(i32::MAX, i32::MAX, i32::MAX), usize::MAX));
+    let huge_fetch = "a fetch with max_bytes of 2^31-1";
+    let reaction =
+        measured(&broker, huge_fetch, || send_one(&broker, &fetch(0, 0, i32::MAX), usize::MAX));
+    assert_eq!(reaction, Reaction::Response(None));
+    let long_fetch = "a fetch that waits 24 days for 2^31-1 bytes";
+    measured(&broker, long_fetch, || {
+        send_one(&broker, &fetch(i32::MAX, i32::MAX, i32::MAX), usize::MAX)
+    });
     let unread =
         measured(&broker, "200,000 fetches with unread responses", || never_reads(&broker));
     assert_ne!(
         unread,
-        Answer::Whole(None),
+        Reaction::Response(None),
         "the broker accepted all requests without backpressure"
     );
     let before = broker.memory("VmRSS");
     measured(&broker, "once more", || never_reads(&broker));
     let leaked = broker.memory("VmRSS").saturating_sub(before);
-    assert!(leaked < ROOM_KB / 4, "the memory was not released: {leaked} kB");
+    assert!(leaked < MAX_GROWTH_KB / 4, "the memory was not released: {leaked} kB");
     let all = "600 MB of records with acks=0";
-    let taken = measured_within(FLOOD_KB, &broker, all, || flood(&broker));
-    assert_eq!(taken, Answer::Whole(None), "no record is rejected");
+    let taken = measured_within(MAX_FLOOD_GROWTH_KB, &broker, all, || flood(&broker));
+    assert_eq!(taken, Reaction::Response(None), "no record is rejected");
     // Recent records stay cached for readers, and the allocator retains some more. A second flood
     // adds nothing.
-    let calm = broker.memory("VmRSS").max(calm);
-    let again = measured_within(FLOOD_KB, &broker, "once more", || flood(&broker));
-    assert_eq!(again, Answer::Whole(None), "no record is rejected");
-    let many = measured(&broker, "2,000 idle connections", || crowd(&broker, 2000));
-    assert_eq!(many, Answer::Closed);
+    let baseline_rss = broker.memory("VmRSS").max(baseline_rss);
+    let again = measured_within(MAX_FLOOD_GROWTH_KB, &broker, "once more", || flood(&broker));
+    assert_eq!(again, Reaction::Response(None), "no record is rejected");
+    let many = measured(&broker, "2,000 idle connections", || open_idle_connections(&broker, 2000));
+    assert_eq!(many, Reaction::Closed);
     for attack in slow {
-        let (what, answer, time) = attack.join().unwrap();
+        let (what, reaction, time) = attack.join().unwrap();
         println!(
             "{what:48} {:10} {:9.1} ms",
-            format!("{answer:?}").to_lowercase(),
+            format!("{reaction:?}").to_lowercase(),
             time.as_secs_f64() * 1e3
         );
-        assert_eq!(answer, Answer::Closed, "{what}");
+        assert_eq!(reaction, Reaction::Closed, "{what}");
     }
-    serves(&broker);
-    let left = until("memory to be released", || {
-        Some(broker.memory("VmRSS").saturating_sub(calm)).filter(|kb| *kb <= ROOM_KB)
+    assert_round_trip(&broker);
+    let left = wait_for("memory to be released", || {
+        Some(broker.memory("VmRSS").saturating_sub(baseline_rss)).filter(|kb| *kb <= MAX_GROWTH_KB)
     });
     println!("final memory use is {left} kB above the baseline");
     let Broker { process, dir, .. } = broker;
     assert_eq!(process.stop(Signal::TERM).code(), Some(0));
     let log = dir.log("n1");
-    let told =
+    let is_logged =
         log.lines().any(|line| line.contains("a frame of -1 bytes") && line.contains("peer="));
-    assert!(told, "the log names the disconnected peer and the reason");
+    assert!(is_logged, "the log names the disconnected peer and the reason");
 }

@@ -11,8 +11,8 @@ mod process;
 mod damaged_disks;
 mod five_processes;
 mod formats;
+mod garbage_traffic;
 mod hostile;
 #[cfg(target_os = "linux")]
 mod no_stderr;
-mod strangers;
 mod three_processes;

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::process::{Folder, Process, alone, program, until};
+use crate::process::{Process, TestDir, exclusive, program, wait_for};
 
 /// Opens `/dev/full`, on which every write fails with `ENOSPC`.
 fn full() -> Stdio {
@@ -23,35 +23,35 @@ fn broken() -> Stdio {
 }
 
 /// Builds a command for the program with these arguments, discarding its stdout.
-fn quiet(words: &[&str]) -> Command {
-    let mut command = program(words);
+fn quiet(args: &[&str]) -> Command {
+    let mut command = program(args);
     command.stdout(Stdio::null());
     command
 }
 
-fn code(command: &mut Command) -> Option<i32> {
-    Process::start(command).ended().code()
+fn exit_code(command: &mut Command) -> Option<i32> {
+    Process::start(command).wait_for_exit().code()
 }
 
 /// Runs a single-member node on two free ports with the given stderr, checks its clients' exit
 /// codes, and stops it with `signal`.
-fn node(name: &str, stderr: Stdio, signal: Signal) {
-    let folder = Folder::new(name);
+fn exercise_node(name: &str, stderr: Stdio, signal: Signal) {
+    let dir = TestDir::new(name);
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [peer, client] = listeners.map(|it| it.local_addr().unwrap().to_string());
-    let data = folder.display().to_string();
-    let words = ["store", "--me", "1", "--data", &data, "--peers", &peer, "--clients", &client];
-    let node = Process::start(quiet(&words).stderr(stderr));
-    until("the node to listen", || TcpStream::connect(&client).ok());
-    let ask = |words: &[&str], stdout: Option<Stdio>, stderr: Stdio| {
-        let words = [words, &["--clients", &client, "--within", "30s"]].concat();
-        code(program(&words).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr))
+    let data = dir.display().to_string();
+    let args = ["store", "--me", "1", "--data", &data, "--peers", &peer, "--clients", &client];
+    let node = Process::start(quiet(&args).stderr(stderr));
+    wait_for("the node to listen", || TcpStream::connect(&client).ok());
+    let run_client = |args: &[&str], stdout: Option<Stdio>, stderr: Stdio| {
+        let args = [args, &["--clients", &client, "--within", "30s"]].concat();
+        exit_code(program(&args).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr))
     };
-    assert_eq!(ask(&["put", "key", "value"], None, full()), Some(0));
-    assert_eq!(ask(&["get", "nokey"], None, full()), Some(1));
-    assert_eq!(ask(&["get", "nokey"], None, broken()), Some(1));
-    assert_eq!(ask(&["get", "key"], Some(full()), broken()), Some(74));
-    assert_eq!(ask(&["status"], Some(full()), full()), Some(74));
+    assert_eq!(run_client(&["put", "key", "value"], None, full()), Some(0));
+    assert_eq!(run_client(&["get", "nokey"], None, full()), Some(1));
+    assert_eq!(run_client(&["get", "nokey"], None, broken()), Some(1));
+    assert_eq!(run_client(&["get", "key"], Some(full()), broken()), Some(74));
+    assert_eq!(run_client(&["status"], Some(full()), full()), Some(74));
     assert_eq!(node.stop(signal).code(), Some(0), "graceful shutdown");
 }
 
@@ -65,19 +65,19 @@ fn hangup() -> Signal {
 
 #[test]
 fn node_keeps_running_with_unwritable_stderr() {
-    let _alone = alone();
-    node("full", full(), Signal::TERM);
-    node("broken", broken(), hangup());
+    let _exclusive = exclusive();
+    exercise_node("full", full(), Signal::TERM);
+    exercise_node("broken", broken(), hangup());
 }
 
 #[test]
 fn usage_errors_keep_their_exit_code_with_unwritable_stderr() {
-    let _alone = alone();
+    let _exclusive = exclusive();
     for stderr in [full(), broken()] {
-        assert_eq!(code(quiet(&["sttus"]).stderr(stderr)), Some(64));
+        assert_eq!(exit_code(quiet(&["sttus"]).stderr(stderr)), Some(64));
     }
-    for words in [&["store"][..], &["get", "k"], &["get", "k", "--clients", "nonsense"]] {
-        assert_eq!(code(quiet(words).stderr(full())), Some(64));
+    for args in [&["store"][..], &["get", "k"], &["get", "k", "--clients", "nonsense"]] {
+        assert_eq!(exit_code(quiet(args).stderr(full())), Some(64));
     }
-    assert_eq!(code(program(&["--help"]).stdout(full()).stderr(full())), Some(74));
+    assert_eq!(exit_code(program(&["--help"]).stdout(full()).stderr(full())), Some(74));
 }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use store::client::{Client, Listing, Outcome};
 
-use crate::cluster::{Cluster, real, value};
-use crate::process::{PATIENCE, until};
+use crate::cluster::{Cluster, run_program, value};
+use crate::process::{TIMEOUT, wait_for};
 
 /// Returns the number after each occurrence of `before` in a node's log, in order.
 fn numbers(log: &str, before: &str) -> Vec<u64> {
@@ -39,9 +39,9 @@ fn text(output: &[u8]) -> String {
 }
 
 /// Runs a client command against the cluster. Returns its exit code, stdout and stderr.
-fn ask(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String, String) {
+fn run_client(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String, String) {
     let config = cluster.config();
-    let output = real(&[words, &["--config", &config]].concat());
+    let output = run_program(&[args, &["--config", &config]].concat());
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
@@ -49,14 +49,14 @@ fn ask(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String, String) {
 fn client_commands_print_results_and_exit_codes() {
     let mut cluster = Cluster::start("commands", 41, "");
     let leader = cluster.leader() % 3 + 1;
-    let done = |words: &[&str]| {
-        let (code, out, err) = ask(&cluster, words);
-        assert_eq!(code, Some(0), "{words:?}: {out}{err}");
+    let done = |args: &[&str]| {
+        let (code, out, err) = run_client(&cluster, args);
+        assert_eq!(code, Some(0), "{args:?}: {out}{err}");
         out
     };
-    let not_done = |words: &[&str]| {
-        let (code, out, err) = ask(&cluster, words);
-        assert_eq!((code, &*out), (Some(1), ""), "{words:?}: {err}");
+    let not_done = |args: &[&str]| {
+        let (code, out, err) = run_client(&cluster, args);
+        assert_eq!((code, &*out), (Some(1), ""), "{args:?}: {err}");
         err
     };
     assert_eq!(done(&["transfer", &leader.to_string()]), "done\n");
@@ -74,21 +74,21 @@ fn client_commands_print_results_and_exit_codes() {
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     std::fs::write(&raw, &bytes).unwrap();
     done(&["put", "bytes", "--value-file", &raw.display().to_string()]);
-    assert_eq!(real(&["get", "bytes", "--config", &cluster.config()]).stdout, bytes);
+    assert_eq!(run_program(&["get", "bytes", "--config", &cluster.config()]).stdout, bytes);
     // One follower's address is enough, because the client gets the leader's address from it.
     let follower = cluster.members.all[(leader % 3) as usize].clone();
-    let by_one = |words: &[&str]| {
-        let output = real(&[words, &["--clients", &follower.client_addr.0]].concat());
-        assert_eq!(output.status.code(), Some(0), "{words:?}: {}", text(&output.stderr));
+    let via_follower = |args: &[&str]| {
+        let output = run_program(&[args, &["--clients", &follower.client_addr.0]].concat());
+        assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output.stderr));
         text(&output.stdout)
     };
-    by_one(&["put", "greeting", "good day"]);
-    assert_eq!(by_one(&["get", "greeting"]), "good day");
-    let mut first_asks_follower = cluster.client(follower.id - 1 + 3 * 100);
-    cluster.put_all(&mut first_asks_follower, 0..20);
-    cluster.expect_all(first_asks_follower.id(), 0..20);
+    via_follower(&["put", "greeting", "good day"]);
+    assert_eq!(via_follower(&["get", "greeting"]), "good day");
+    let mut follower_client = cluster.client(follower.id - 1 + 3 * 100);
+    cluster.put_all(&mut follower_client, 0..20);
+    cluster.expect_all(follower_client.id(), 0..20);
     cluster.kill(follower.id);
-    let (code, table, _) = ask(&cluster, &["status", "--within", "2s"]);
+    let (code, table, _) = run_client(&cluster, &["status", "--within", "2s"]);
     assert_eq!(code, Some(0));
     let rows: Vec<&str> = table.lines().collect();
     assert!(rows.len() == 4 && rows[follower.id as usize].contains("no answer"), "{table}");
@@ -96,9 +96,9 @@ fn client_commands_print_results_and_exit_codes() {
     println!("{table}");
     // Without a quorum, no command may be reported as done, and one in flight stays unknown.
     cluster.kill(if follower.id % 3 + 1 == leader { leader % 3 + 1 } else { follower.id % 3 + 1 });
-    let (code, out, err) = ask(&cluster, &["put", "late", "x", "--within", "1s"]);
+    let (code, out, err) = run_client(&cluster, &["put", "late", "x", "--within", "1s"]);
     assert!(matches!(code, Some(1 | 6)), "{code:?} {out}{err}");
-    let (code, ..) = ask(&cluster, &["get", "greeting", "--within", "1s"]);
+    let (code, ..) = run_client(&cluster, &["get", "greeting", "--within", "1s"]);
     assert_eq!(code, Some(6));
 }
 
@@ -128,29 +128,29 @@ fn every_acknowledged_write_is_fsynced_by_its_whole_quorum() {
             idle[id as usize] = idle[id as usize].min(syncs);
         }
     }
-    let mut lazy = Vec::new();
+    let mut too_few = Vec::new();
     for (pair, client) in PAIRS.into_iter().zip(5..) {
         for (id, syncs) in pair.into_iter().zip(syncs_of_two(&mut cluster, pair, client, WRITES)) {
             let idle = idle[id as usize];
             let line =
                 format!("n{id} of {pair:?}: {syncs} fsyncs with {WRITES} writes, {idle} with none");
             println!("{line}");
-            lazy.extend((syncs < idle + WRITES).then_some(line));
+            too_few.extend((syncs < idle + WRITES).then_some(line));
         }
     }
-    assert!(lazy.is_empty(), "fewer than one fsync per acknowledged write: {lazy:?}");
+    assert!(too_few.is_empty(), "fewer than one fsync per acknowledged write: {too_few:?}");
 }
 
 /// State shared by the writing clients: the acknowledgement count, the longest gap between
 /// acknowledgements, and a stop flag.
 #[derive(Default)]
-struct Told {
+struct LoadStats {
     acknowledged: AtomicU64,
     outage: Mutex<Option<(Instant, Duration)>>,
-    over: AtomicBool,
+    stop: AtomicBool,
 }
 
-impl Told {
+impl LoadStats {
     fn acknowledge(&self) {
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
@@ -166,16 +166,16 @@ impl Told {
 
 /// Writes distinct keys, each once, until the stop flag is set. Half of the clients use a short
 /// timeout.
-async fn load(mut client: Client, told: Arc<Told>) -> (u64, Vec<Outcome>) {
+async fn load(mut client: Client, stats: Arc<LoadStats>) -> (u64, Vec<Outcome>) {
     let id = client.id();
-    let within = if id.is_multiple_of(2) { PATIENCE } else { Duration::from_millis(300) };
+    let within = if id.is_multiple_of(2) { TIMEOUT } else { Duration::from_millis(300) };
     let mut outcomes = Vec::new();
-    while !told.over.load(Ordering::Relaxed) {
+    while !stats.stop.load(Ordering::Relaxed) {
         let op = outcomes.len() as u64;
         let key = format!("{id}/{op:08}");
         let outcome = client.put(key.as_bytes(), op, value(id, op), within).await;
         if matches!(outcome, Outcome::Ok { .. }) {
-            told.acknowledge();
+            stats.acknowledge();
         }
         outcomes.push(outcome);
     }
@@ -188,7 +188,7 @@ fn read_back(cluster: &Cluster) -> BTreeMap<String, Bytes> {
     let mut all = BTreeMap::new();
     let mut from = Vec::new();
     loop {
-        let page = cluster.runtime.block_on(client.range(&from, b"", 10_000, PATIENCE));
+        let page = cluster.runtime.block_on(client.range(&from, b"", 10_000, TIMEOUT));
         let Listing::Items { items, more } = page else { panic!("{page:?}") };
         for item in items {
             from = [&item.key[..], &[0]].concat();
@@ -202,9 +202,9 @@ fn read_back(cluster: &Cluster) -> BTreeMap<String, Bytes> {
 
 /// Returns the leader, once the nodes' statuses and logs agree on it.
 fn leader_now(cluster: &Cluster) -> u64 {
-    until("a stable leader", || {
+    wait_for("a stable leader", || {
         let leader = cluster.leader();
-        cluster.leads(leader).then_some(leader)
+        cluster.is_leader_in_logs(leader).then_some(leader)
     })
 }
 
@@ -213,37 +213,37 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     let kills = std::env::var("WAVETANK_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(3u64);
     let mut cluster =
         Cluster::start("kills", 43, "snapshot_every = 1000\nwal_segment = \"1MiB\"\n");
-    let told = Arc::new(Told::default());
+    let stats = Arc::new(LoadStats::default());
     let clients: Vec<_> =
-        (1..=4).map(|id| cluster.runtime.spawn(load(cluster.client(id), told.clone()))).collect();
-    let mut leading = 0;
+        (1..=4).map(|id| cluster.runtime.spawn(load(cluster.client(id), stats.clone()))).collect();
+    let mut leader_kills = 0;
     for _ in 0..kills {
-        let before = told.count();
-        until("writes before a kill", || (told.count() >= before + 100).then_some(()));
+        let before = stats.count();
+        wait_for("writes before a kill", || (stats.count() >= before + 100).then_some(()));
         let leader = leader_now(&cluster);
         cluster.kill(leader);
         // Check that the killed node was still the leader. It can log nothing more, and an election
         // takes longer than this check, so a higher term in the logs must be from before the kill.
-        leading += u64::from(cluster.leads(leader));
-        let after = told.count();
+        leader_kills += u64::from(cluster.is_leader_in_logs(leader));
+        let after = stats.count();
         // Writes that were in flight at the kill may still be acknowledged, so wait for many more.
-        until("writes after a kill", || (told.count() >= after + 100).then_some(()));
+        wait_for("writes after a kill", || (stats.count() >= after + 100).then_some(()));
         cluster.boot(leader);
-        until("the killed node to rejoin", || {
+        wait_for("the killed node to rejoin", || {
             cluster.statuses()[leader as usize - 1].filter(|s| s.leader > 0)
         });
     }
-    told.over.store(true, Ordering::Relaxed);
-    let told_each: Vec<_> =
+    stats.stop.store(true, Ordering::Relaxed);
+    let results: Vec<_> =
         clients.into_iter().map(|c| cluster.runtime.block_on(c).unwrap()).collect();
-    let agreed = cluster.agreed();
+    let status = cluster.wait_for_convergence();
     let found = read_back(&cluster);
-    assert_eq!(agreed.keys, found.len() as u64);
+    assert_eq!(status.keys, found.len() as u64);
     let mut unknown = 0;
     let mut unknown_done = 0;
     let mut failed = 0;
     let mut wrong = Vec::new();
-    for (id, outcomes) in &told_each {
+    for (id, outcomes) in &results {
         for (op, outcome) in (0..).zip(outcomes) {
             let key = format!("{id}/{op:08}");
             let right = found.get(&key).map(|found| *found == value(*id, op));
@@ -262,14 +262,14 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
             }
         }
     }
-    let longest = told.outage.lock().unwrap().map_or(Duration::ZERO, |o| o.1);
+    let longest = stats.outage.lock().unwrap().map_or(Duration::ZERO, |o| o.1);
     println!(
-        "kills {kills}, of which {leading} of the leader, acknowledged {}, unknown {unknown} (of \
+        "kills {kills}, of which {leader_kills} of the leader, acknowledged {}, unknown {unknown} (of \
          which done {unknown_done}), failed {failed}, lost {}, longest outage {} ms",
-        told.count(),
+        stats.count(),
         wrong.len(),
         longest.as_millis()
     );
-    assert_eq!(leading, kills, "every killed node was the leader");
+    assert_eq!(leader_kills, kills, "every killed node was the leader");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

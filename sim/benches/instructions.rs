@@ -11,20 +11,20 @@ use std::process::Command;
 pub const ONLY_RUN: &str = "--only-run";
 
 /// Returns the total instructions of `seeds` seeds of the row at index `row`.
-pub fn of(row: usize, seeds: u64, words: &[String]) -> Result<u64, String> {
-    Ok(count(row, seeds, words)?.saturating_sub(count(row, 0, words)?))
+pub fn for_seeds(row: usize, seeds: u64, scenarios: &[String]) -> Result<u64, String> {
+    Ok(count(row, seeds, scenarios)?.saturating_sub(count(row, 0, scenarios)?))
 }
 
-fn count(row: usize, seeds: u64, words: &[String]) -> Result<u64, String> {
+fn count(row: usize, seeds: u64, scenarios: &[String]) -> Result<u64, String> {
     let output = Command::new("valgrind")
         .args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null"])
         .arg(std::env::current_exe().map_err(|e| e.to_string())?)
         .args([ONLY_RUN, &row.to_string(), &seeds.to_string()])
-        .args(words)
+        .args(scenarios)
         .output()
         .map_err(|e| format!("cannot start valgrind, which counts instructions: {e}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let refs = said.lines().find_map(|line| line.split_once(" refs:"));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let refs = stderr.lines().find_map(|line| line.split_once(" refs:"));
     let refs = refs.and_then(|(_, number)| number.trim().replace(',', "").parse().ok());
-    refs.filter(|_| output.status.success()).ok_or_else(|| format!("valgrind: {}", said.trim()))
+    refs.filter(|_| output.status.success()).ok_or_else(|| format!("valgrind: {}", stderr.trim()))
 }

@@ -14,7 +14,7 @@ pub const REQUESTS: u32 = 20_000;
 
 /// Returns the CPU time of this process and of the children that it has waited for, with a
 /// resolution of 10 ms. See `/proc/PID/stat` in proc(5).
-pub fn all_processes() -> Duration {
+pub fn cpu_time_with_children() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields).split_whitespace();
     let ticks: u64 = fields.skip(11).take(4).filter_map(|field| field.parse::<u64>().ok()).sum();
@@ -22,37 +22,37 @@ pub fn all_processes() -> Duration {
 }
 
 /// Starts redis-server natively on `port`. Returns `None` if it is not installed.
-fn serve(port: u16) -> Option<Child> {
+fn spawn_server(port: u16) -> Option<Child> {
     let port = port.to_string();
     let options = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
     Command::new("redis-server").args(options).stdout(Stdio::null()).spawn().ok()
 }
 
 /// Sends the requests to a native redis-server, and returns the total CPU time.
-pub fn for_real() -> Option<Duration> {
+pub fn native_cpu_time() -> Option<Duration> {
     let port = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port();
-    let before = all_processes();
-    let mut server = serve(port)?;
+    let before = cpu_time_with_children();
+    let mut server = spawn_server(port)?;
     let stream = (0..100).find_map(|_| {
         std::thread::sleep(Duration::from_millis(20));
         TcpStream::connect(("127.0.0.1", port)).ok()
     });
-    let done = stream.and_then(|stream| ask(stream).ok());
+    let done = stream.and_then(|stream| send_requests(stream).ok());
     server.kill().ok()?;
     server.wait().ok()?;
-    done.map(|()| all_processes() - before)
+    done.map(|()| cpu_time_with_children() - before)
 }
 
-fn ask(mut stream: TcpStream) -> std::io::Result<()> {
+fn send_requests(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     for n in 0..REQUESTS {
         let key = format!("c0-{:03}", n % 1000);
         let value = format!("{n:06}:{n:06}");
         let request = format!("*3\r\n$3\r\nSET\r\n$6\r\n{key}\r\n$13\r\n{value}\r\n");
         stream.write_all(request.as_bytes())?;
-        let mut answer = [0; 5];
-        stream.read_exact(&mut answer)?;
-        assert_eq!(&answer, b"+OK\r\n");
+        let mut response = [0; 5];
+        stream.read_exact(&mut response)?;
+        assert_eq!(&response, b"+OK\r\n");
     }
     Ok(())
 }

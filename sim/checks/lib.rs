@@ -34,11 +34,11 @@ mod raft;
 #[cfg(feature = "store")]
 mod store;
 
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
 /// Returns every check of the enabled features, in alphabetical order except that `group_settles`
 /// precedes `grid_*`.
-pub fn words() -> Vec<CheckWord> {
+pub fn words() -> Vec<CheckDefinition> {
     let subjects = [
         generic::client::words(),
         generic::resources::words(),
@@ -52,15 +52,15 @@ pub fn words() -> Vec<CheckWord> {
         #[cfg(feature = "grid")]
         grid::words(),
     ];
-    let mut words: Vec<CheckWord> = subjects.into_iter().flatten().collect();
+    let mut checks: Vec<CheckDefinition> = subjects.into_iter().flatten().collect();
     // The order is visible in output, so this exception is kept for compatibility.
-    words.sort_by_key(|check| if check.word == "group_settles" { "grid" } else { check.word });
-    words
+    checks.sort_by_key(|check| if check.word == "group_settles" { "grid" } else { check.word });
+    checks
 }
 
 /// Returns the name and description of every metric, including those of disabled features.
 pub fn measures() -> Vec<(&'static str, &'static str)> {
-    glossary::MEASURES.to_vec()
+    glossary::METRICS.to_vec()
 }
 
 #[cfg(test)]
@@ -71,20 +71,20 @@ mod tests {
 
     #[test]
     fn every_check_has_a_unique_name_and_a_description() {
-        let words = super::words();
-        let names: BTreeSet<&str> = words.iter().map(|w| w.word).collect();
-        assert_eq!(names.len(), words.len());
-        for word in words {
+        let checks = super::words();
+        let names: BTreeSet<&str> = checks.iter().map(|w| w.word).collect();
+        assert_eq!(names.len(), checks.len());
+        for word in checks {
             assert!(!word.about.is_empty(), "{}", word.word);
-            let plain = (word.make)(None).is_ok();
-            let says_so = word.about.contains("in parentheses");
+            let works_without_argument = (word.make)(None).is_ok();
+            let mentions_argument = word.about.contains("in parentheses");
             assert!(
-                plain || says_so,
+                works_without_argument || mentions_argument,
                 "{}: the description does not mention the required argument",
                 word.word
             );
             assert!(
-                plain || word.claim != Property::Measures,
+                works_without_argument || word.claim != Property::Measures,
                 "{}: a group of metrics cannot require an argument",
                 word.word
             );

@@ -29,8 +29,8 @@ macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
-        pub(crate) fn words() -> Vec<seed::registry::CheckWord> {
-            vec![$(seed::registry::CheckWord { word: stringify!($word), ..$word::WORD }),*]
+        pub(crate) fn words() -> Vec<seed::registry::CheckDefinition> {
+            vec![$(seed::registry::CheckDefinition { word: stringify!($word), ..$word::WORD }),*]
         }
     };
 }

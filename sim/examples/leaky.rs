@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{Event, Facts, Host, Members, Plant};
+use host::{DigestWriter, Event, Host, Members, Plant};
 use kernel::registry::{NoParams, Registry, node, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
@@ -36,13 +36,13 @@ impl Event for Decided {
     fn text(&self) -> String {
         format!("decided {}", self.0)
     }
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         facts.num(self.0);
     }
 }
 
 async fn decide(host: &Host) -> u64 {
-    static SEEN: AtomicU64 = AtomicU64::new(0);
+    static COUNTER: AtomicU64 = AtomicU64::new(0);
     if host.planted(Plant("leak_hashmap")) {
         let map: HashMap<u64, ()> = (0..16).map(|k| (k, ())).collect();
         return map.keys().next().copied().unwrap_or(0);
@@ -52,7 +52,7 @@ async fn decide(host: &Host) -> u64 {
         return std::ptr::from_ref(&*boxed) as u64 >> 12;
     }
     if host.planted(Plant("leak_static")) {
-        return SEEN.fetch_add(1, Ordering::Relaxed);
+        return COUNTER.fetch_add(1, Ordering::Relaxed);
     }
     0
 }
@@ -68,18 +68,18 @@ async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
 }
 
 /// A workload whose only client sleeps for a second.
-struct Patience;
+struct IdleWorkload;
 
-impl Workload for Patience {
+impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
     fn start(&self) -> Arc<dyn Load> {
-        Arc::new(Patience)
+        Arc::new(IdleWorkload)
     }
 }
 
-impl Load for Patience {
+impl Load for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.host.clock().sleep(Duration::from_secs(1)).await;
@@ -102,7 +102,9 @@ fn main() {
             |_| Ok(()),
             run,
         )],
-        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| Ok(Patience))],
+        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| {
+            Ok(IdleWorkload)
+        })],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{Event, Facts, Host, Members, Plant};
+use host::{DigestWriter, Event, Host, Members, Plant};
 use kernel::registry::{NoParams, Registry, node, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
@@ -30,9 +30,9 @@ const PLANTS: &[(&str, &str)] = &[
 
 /// The event that carries the result of `trigger_bug`, or 0.
 #[derive(Debug)]
-struct Seen(u64);
+struct BugOutput(u64);
 
-impl Event for Seen {
+impl Event for BugOutput {
     fn source(&self) -> &'static str {
         "mortal"
     }
@@ -42,20 +42,20 @@ impl Event for Seen {
     fn text(&self) -> String {
         format!("seen {}", self.0)
     }
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         facts.num(self.0);
     }
 }
 
 /// Recurses until the stack overflows.
-fn deep(n: u64) -> u64 {
+fn overflow_stack(n: u64) -> u64 {
     let frame = std::hint::black_box([n; 512]);
-    if std::hint::black_box(n) == u64::MAX { 0 } else { deep(n + 1) + frame[7] }
+    if std::hint::black_box(n) == u64::MAX { 0 } else { overflow_stack(n + 1) + frame[7] }
 }
 
 /// Triggers the injected bug that is enabled. If the process survives, returns the value for the
 /// node to emit.
-fn fate(host: &Host) -> u64 {
+fn trigger_bug(host: &Host) -> u64 {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let planted = |word| host.planted(Plant(word));
     if planted("aborts") {
@@ -68,12 +68,12 @@ fn fate(host: &Host) -> u64 {
         }
     }
     if planted("overflows_stack") {
-        return deep(0);
+        return overflow_stack(0);
     }
     if planted("takes_memory") {
-        let mut kept = Vec::new();
+        let mut blocks = Vec::new();
         loop {
-            kept.push(std::hint::black_box(vec![1u8; 8 << 20]));
+            blocks.push(std::hint::black_box(vec![1u8; 8 << 20]));
         }
     }
     if planted("hangs") {
@@ -94,26 +94,26 @@ fn fate(host: &Host) -> u64 {
 
 async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
     host.clock().sleep(Duration::from_millis(500)).await;
-    let fatal = host.rng("fate", 0).below(12) == 0;
-    let seen = if fatal { fate(&host) } else { 0 };
-    host.emit(Seen(seen));
+    let affected = host.rng("fate", 0).below(12) == 0;
+    let output = if affected { trigger_bug(&host) } else { 0 };
+    host.emit(BugOutput(output));
     host.stopping().await;
     Ok(())
 }
 
 /// A workload whose only client sleeps for a second.
-struct Patience;
+struct IdleWorkload;
 
-impl Workload for Patience {
+impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
     fn start(&self) -> Arc<dyn Load> {
-        Arc::new(Patience)
+        Arc::new(IdleWorkload)
     }
 }
 
-impl Load for Patience {
+impl Load for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.host.clock().sleep(Duration::from_secs(1)).await;
@@ -129,7 +129,9 @@ impl Load for Patience {
 fn main() {
     let registry = Registry {
         nodes: vec![node("mortal", "Emits one event.", PLANTS, &[&["seen"]], |_| Ok(()), run)],
-        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| Ok(Patience))],
+        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| {
+            Ok(IdleWorkload)
+        })],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

@@ -25,7 +25,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub(crate) fn here() -> Client {
+    pub(crate) fn from_env() -> Client {
         let var = |name: &str| std::env::var(name).unwrap_or_default();
         Client {
             number: var(NUMBER).parse().unwrap_or(0),

@@ -3,19 +3,20 @@
 #[path = "../benches/table.rs"]
 mod table;
 
-use table::{Figures, HEAD, change, line};
+use table::{HEAD, SeedCost, change, line};
 
 #[test]
 fn changes_above_three_percent_are_reported() {
     let time = std::time::Duration::from_millis(5);
     let instructions = Some(200_000_000);
-    let row = line("swarm", "30 ms", &Figures { time, instructions, counts: [1000, 0, 50_000] });
+    let row = line("swarm", "30 ms", &SeedCost { time, instructions, counts: [1000, 0, 50_000] });
     assert_eq!(row, "| swarm | 5.00ms | 30 ms | 200000 | 200000 | - | 4000 |");
-    let kept = format!("{HEAD}\r\n{row}\r\n");
-    let says = |what, instructions| change(&kept, what, instructions).unwrap_or_default();
-    assert_eq!(says("swarm", 205_000_000) + &says("swarm", 195_000_000), "");
-    let more = "swarm: 3.5 % more instructions, 207000 thousand for 200000";
-    assert_eq!(says("swarm", 207_000_000), more);
-    assert!(says("swarm", 100_000_000).starts_with("swarm: 50.0 % fewer"));
-    assert_eq!(says("swarm_three", 1), "swarm_three: no figure is kept");
+    let baseline = format!("{HEAD}\r\n{row}\r\n");
+    let report =
+        |benchmark, instructions| change(&baseline, benchmark, instructions).unwrap_or_default();
+    assert_eq!(report("swarm", 205_000_000) + &report("swarm", 195_000_000), "");
+    let expected = "swarm: 3.5 % more instructions, 207000 thousand for 200000";
+    assert_eq!(report("swarm", 207_000_000), expected);
+    assert!(report("swarm", 100_000_000).starts_with("swarm: 50.0 % fewer"));
+    assert_eq!(report("swarm_three", 1), "swarm_three: no figure is kept");
 }

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::{program, seeds};
 
-fn one(line: &str) -> Value {
+fn first_json(line: &str) -> Value {
     program::json(line).into_iter().next().expect("the command prints a JSON object")
 }
 
 /// Runs a command that is expected to be rejected. Returns its exit code and stderr.
-fn refused(line: &str) -> (Option<i32>, String) {
+fn run_rejected(line: &str) -> (Option<i32>, String) {
     let arguments: Vec<&str> = line.split_whitespace().collect();
     let output = program::wavetank(&arguments);
     (output.status.code(), String::from_utf8_lossy(&output.stderr).to_string())
@@ -20,14 +20,14 @@ fn refused(line: &str) -> (Option<i32>, String) {
 
 #[test]
 fn branch_matches_its_seed_until_the_branch_point() {
-    let seen = one("diff swarm@3 swarm@3 --branch 2.5s:1");
-    assert_eq!(seen["same"], false);
-    for side in seen["first"].as_array().expect("an array with one event per run") {
+    let diff = first_json("diff swarm@3 swarm@3 --branch 2.5s:1");
+    assert_eq!(diff["same"], false);
+    for side in diff["first"].as_array().expect("an array with one event per run") {
         assert!(side["at_ns"].as_u64().expect("a time") >= 2_500_000_000, "{side}");
     }
-    let other = one("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
+    let other = first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
     assert_eq!(other["same"], false, "different branches should be different runs");
-    let again = one("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
+    let again = first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
     assert_eq!(again["same"], true, "a branch is reproducible");
 }
 
@@ -36,84 +36,85 @@ fn branch_saved_as_a_plan_replays() {
     let dir = program::scratch("branches_plan");
     let plan = dir.join("plan.toml");
     let line = format!("run swarm --seed 3 --branch 2.5s:1 --keep-plan {}", plan.display());
-    let first = one(&line);
+    let first = first_json(&line);
     let line = format!("run swarm --plan {}", plan.display());
-    assert_eq!(first["digest"], one(&line)["digest"]);
+    assert_eq!(first["digest"], first_json(&line)["digest"]);
 }
 
 #[test]
 fn diff_accepts_a_trace_file_instead_of_a_run() {
     let dir = program::scratch("branches_trace");
     let file = dir.join("trace.jsonl");
-    one(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
+    first_json(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
     let line = format!("diff {} leader_crash@4", file.display());
-    assert_eq!(one(&line)["same"], true);
-    let seen = one(&format!("{line} --set cluster.config.heartbeat=20ms"));
-    assert_eq!(seen["same"], false);
-    assert!(!seen["hosts"].as_array().expect("a list").is_empty());
+    assert_eq!(first_json(&line)["same"], true);
+    let diff = first_json(&format!("{line} --set cluster.config.heartbeat=20ms"));
+    assert_eq!(diff["same"], false);
+    assert!(!diff["hosts"].as_array().expect("a list").is_empty());
     std::fs::write(&file, "{}\n").expect("the trace file is writable");
-    let (code, err) = refused(&line);
+    let (code, err) = run_rejected(&line);
     assert_eq!(code, Some(65), "{err}");
     assert!(err.contains("trace.jsonl:1"), "{err}");
 }
 
 #[test]
 fn state_reports_hosts_without_changing_the_run() {
-    let seen = one("state leader_crash --seed 4 --at 1.5s --host n1");
-    let hosts = seen["hosts"].as_array().expect("a list");
+    let state = first_json("state leader_crash --seed 4 --at 1.5s --host n1");
+    let hosts = state["hosts"].as_array().expect("a list");
     assert_eq!((hosts.len(), hosts[0]["host"].as_str()), (1, Some("n1")));
     let files = hosts[0]["files"].as_array().expect("a list");
     let log = files.iter().find(|f| f["path"].as_str().is_some_and(|p| p.starts_with("wal/")));
     let log = log.expect("a log segment");
     assert!(log["durable_bytes"].as_u64() <= log["bytes"].as_u64(), "{log}");
-    let said = hosts[0]["said"].as_array().expect("a list");
-    assert!(said.iter().any(|s| s["field"] == "term" && s["source"] == "raft"), "{said:?}");
+    let reported = hosts[0]["said"].as_array().expect("a list");
+    assert!(reported.iter().any(|s| s["field"] == "term" && s["source"] == "raft"), "{reported:?}");
     let tasks = hosts[0]["tasks"].as_array().expect("a list");
     assert!(tasks.iter().any(|t| t["waits_for"] == "somebody to connect"), "{tasks:?}");
     // `--at` accepts seconds as the timeline prints them, and `end` for the last instant.
     let us = |ns: &Value| ns.as_u64().expect("a time") / 1_000;
-    assert_eq!(us(&one("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
+    assert_eq!(us(&first_json("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
     let run = program::run("leader_crash --seed 4");
-    let end = one("state leader_crash --seed 4 --at end");
+    let end = first_json("state leader_crash --seed 4 --at end");
     assert_eq!(us(&end["at_ns"]), us(&run["virtual_ns"]));
-    let (code, err) = refused("state leader_crash --seed 4 --at 1h");
+    let (code, err) = run_rejected("state leader_crash --seed 4 --at 1h");
     assert!(code == Some(64) && err.contains("before that instant"), "{code:?} {err}");
-    let (code, err) = refused("state leader_crash --seed 4 --at 1s --host n9");
+    let (code, err) = run_rejected("state leader_crash --seed 4 --at 1s --host n9");
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
 
 /// Returns whether `cause` finds that the failure went from unlikely to certain at a power loss.
-fn is_decided_by_a_power_loss(failing: &str) -> bool {
-    let seen = one(&format!("cause {failing} --branches 12"));
-    assert_eq!(seen["check"], "one_vote_per_term");
-    let knee = seen["knee"].as_array().expect("the interval in which the failure becomes certain");
-    let knee: Vec<u64> = knee.iter().flat_map(Value::as_u64).collect();
-    let ladder = seen["ladder"].as_array().expect("an array of branch points");
-    let share = |r: &Value| r["share"].as_f64().expect("a failure rate");
-    let first = share(&ladder[0]);
-    let last = share(ladder.last().expect("at least one branch point"));
+fn is_caused_by_power_loss(failing: &str) -> bool {
+    let cause = first_json(&format!("cause {failing} --branches 12"));
+    assert_eq!(cause["check"], "one_vote_per_term");
+    let interval =
+        cause["knee"].as_array().expect("the interval in which the failure becomes certain");
+    let interval: Vec<u64> = interval.iter().flat_map(Value::as_u64).collect();
+    let branch_points = cause["ladder"].as_array().expect("an array of branch points");
+    let failure_rate = |r: &Value| r["share"].as_f64().expect("a failure rate");
+    let first = failure_rate(&branch_points[0]);
+    let last = failure_rate(branch_points.last().expect("at least one branch point"));
     let dir = program::scratch("branches_cause");
     let plan = dir.join("plan.toml");
-    one(&format!("run {failing} --keep-plan {}", plan.display()));
-    let fired = std::fs::read_to_string(&plan).expect("a plan");
-    let mut inside = Vec::new();
+    first_json(&format!("run {failing} --keep-plan {}", plan.display()));
+    let plan_text = std::fs::read_to_string(&plan).expect("a plan");
+    let mut faults_in_interval = Vec::new();
     let mut kind = String::new();
-    for line in fired.lines() {
-        if let Some(word) = line.strip_prefix("kind = ") {
-            kind = word.trim_matches('"').to_string();
+    for line in plan_text.lines() {
+        if let Some(name) = line.strip_prefix("kind = ") {
+            kind = name.trim_matches('"').to_string();
         }
         if let Some(at) = line.strip_prefix("at = ") {
             let at = host::unit::parse_duration(at.trim_matches('"')).expect("a time");
-            if (knee[0]..=knee[1]).contains(&(at.as_nanos() as u64)) {
-                inside.push(kind.clone());
+            if (interval[0]..=interval[1]).contains(&(at.as_nanos() as u64)) {
+                faults_in_interval.push(kind.clone());
             }
         }
     }
     println!(
-        "{failing}: failure rate rises from {first} to {last}; faults {inside:?} fire within \
-         {knee:?}"
+        "{failing}: failure rate rises from {first} to {last}; faults {faults_in_interval:?} fire within \
+         {interval:?}"
     );
-    first < 0.5 && last > 0.9 && inside.contains(&"power_loss".to_string())
+    first < 0.5 && last > 0.9 && faults_in_interval.contains(&"power_loss".to_string())
 }
 
 #[test]
@@ -125,9 +126,9 @@ fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
     // consecutive ones.
     let failing = (0..5000).filter(fails).take(5);
     seeds::find("decided_by_power_loss", failing, |seed| {
-        fails(&seed) && is_decided_by_a_power_loss(&line(seed))
+        fails(&seed) && is_caused_by_power_loss(&line(seed))
     });
-    let (code, err) = refused("cause leader_crash --seed 4");
+    let (code, err) = run_rejected("cause leader_crash --seed 4");
     assert!(code == Some(64) && err.contains("nothing to explain"), "{code:?} {err}");
 }
 
@@ -139,18 +140,18 @@ fn cause_explains_the_unexpected_violation() {
     let file = dir.join("expected.toml");
     let text = std::fs::read_to_string(program::root().join("sim/tests/drifting_leader.toml"));
     let mut text = text.expect("a scenario");
-    let expects = "[shows]\nsymptoms = [\"violates(fsync_before_ack)\"]\n\n[measure]";
+    let shows_table = "[shows]\nsymptoms = [\"violates(fsync_before_ack)\"]\n\n[measure]";
     for (from, to) in [
         ("lease_drift = \"50%\"", "lease_drift = \"0%\""),
         ("always = [", "always = [\"fsync_before_ack\", "),
-        ("[measure]", expects),
+        ("[measure]", shows_table),
     ] {
         assert!(text.contains(from), "{from}");
         text = text.replace(from, to);
     }
     std::fs::write(&file, text).expect("the scenario file is writable");
-    let typed = format!("{} --plant ack_before_fsync", file.display());
-    let seeds = program::json(&format!("sweep {typed} --seeds 0..20 --out {}/out", dir.display()));
+    let args = format!("{} --plant ack_before_fsync", file.display());
+    let seeds = program::json(&format!("sweep {args} --seeds 0..20 --out {}/out", dir.display()));
     let checks = |seed: &Value| -> Vec<String> {
         let all = seed["violations"].as_array().into_iter().flatten();
         all.filter_map(|v| v["check"].as_str()).map(str::to_string).collect()
@@ -159,9 +160,9 @@ fn cause_explains_the_unexpected_violation() {
     let both = |seed: &&Value| checks(seed).len() > 1 && checks(seed).contains(&expected);
     let seed =
         seeds.iter().find(both).expect("a seed that fails both the expected check and another one");
-    let line = format!("cause {typed} --seed {} --branches 2 --rungs 2 --rounds 1", seed["seed"]);
+    let line = format!("cause {args} --seed {} --branches 2 --rungs 2 --rounds 1", seed["seed"]);
     let other = checks(seed).into_iter().find(|check| *check != expected);
-    assert_eq!(one(&line)["check"].as_str(), other.as_deref(), "{seed}");
+    assert_eq!(first_json(&line)["check"].as_str(), other.as_deref(), "{seed}");
 }
 
 #[test]
@@ -171,8 +172,8 @@ fn sweep_branches_from_seeds_that_reach_a_rare_state() {
     let seeds = program::json(&format!("{line} --out {}", dir.display()));
     let (summary, seeds) = seeds.split_last().expect("a summary");
     let reached = seeds.iter().filter(|o| {
-        let words = o["sometimes"].as_array().expect("a list");
-        words.iter().any(|w| w["name"] == "snapshot_installed" && w["count"] != 0)
+        let sometimes_checks = o["sometimes"].as_array().expect("a list");
+        sometimes_checks.iter().any(|w| w["name"] == "snapshot_installed" && w["count"] != 0)
     });
     let branched: Vec<&Value> =
         seeds.iter().filter(|o| o["branches"].as_array().is_some_and(|b| b.len() == 3)).collect();
@@ -185,13 +186,14 @@ fn sweep_branches_from_seeds_that_reach_a_rare_state() {
     assert_eq!(summary["summary"]["branches"], 3 * branched.len());
     // The summary also counts the faults of branches, whose plans start like their seed's plan.
     for kind in summary["summary"]["faults"].as_array().expect("a list") {
-        let of = |part: &Value| {
+        let planned_count = |part: &Value| {
             let all = part["faults"].as_array().into_iter().flatten();
             all.filter(|f| f["kind"] == kind["kind"])
                 .filter_map(|f| f["drawn"].as_u64())
                 .sum::<u64>()
         };
-        let all: u64 = seeds.iter().map(|line| of(line) + of(&line["branched"])).sum();
+        let all: u64 =
+            seeds.iter().map(|line| planned_count(line) + planned_count(&line["branched"])).sum();
         assert_eq!(kind["drawn"], all, "{kind}");
     }
     for line in branched {
@@ -200,10 +202,10 @@ fn sweep_branches_from_seeds_that_reach_a_rare_state() {
         let digests: std::collections::BTreeSet<&str> =
             branches.iter().map(|b| b["digest"].as_str().expect("text")).collect();
         assert_eq!(digests.len(), 3, "three branches should be three different runs: {line}");
-        let typed = format!("swarm --seed {} --branch {}", line["seed"], {
+        let args = format!("swarm --seed {} --branch {}", line["seed"], {
             branches[1]["branch"].as_str().expect("text")
         });
-        assert_eq!(program::run(&typed)["digest"], branches[1]["digest"], "{typed}");
+        assert_eq!(program::run(&args)["digest"], branches[1]["digest"], "{args}");
     }
     // Shards of a branching sweep merge like any other shards.
     let shards = [1, 2].map(|n| {
@@ -213,9 +215,9 @@ fn sweep_branches_from_seeds_that_reach_a_rare_state() {
     });
     let merged = program::scratch("branches_merged");
     let merge = format!("merge {} --out {}", shards.join(" "), merged.display());
-    let again = program::json(&merge);
-    let lines = again.split_last().expect("a summary").1;
+    let merge_output = program::json(&merge);
+    let lines = merge_output.split_last().expect("a summary").1;
     assert_eq!(lines, seeds, "the merged shards should equal the full sweep");
-    let (code, err) = refused("sweep swarm --seeds 0..1 --branch-at snapshot_instaled");
+    let (code, err) = run_rejected("sweep swarm --seeds 0..1 --branch-at snapshot_instaled");
     assert!(code == Some(64) && err.contains("`snapshot_installed`?"), "{code:?} {err}");
 }

@@ -21,7 +21,7 @@ use proptest::sample::Index;
 
 use crate::program::{command, golden, root, scratch};
 
-const SOUND: &str = r#"title = "Sound"
+const VALID: &str = r#"title = "Sound"
 profile = "ssd_lan"
 duration = "2s"
 settle = "5s"
@@ -61,17 +61,17 @@ struct Case {
     name: &'static str,
     old: &'static str,
     new: &'static str,
-    place: &'static str,
-    says: &'static [&'static str],
+    location: &'static str,
+    phrases: &'static [&'static str],
 }
 
 const fn case(
     name: &'static str,
     (old, new): (&'static str, &'static str),
-    place: &'static str,
-    says: &'static [&'static str],
+    location: &'static str,
+    phrases: &'static [&'static str],
 ) -> Case {
-    Case { name, old, new, place, says }
+    Case { name, old, new, location, phrases }
 }
 
 const CASES: &[Case] = &[
@@ -131,10 +131,10 @@ const CASES: &[Case] = &[
 
 /// Returns invalid files that are not edits of the valid scenario, as (name, contents, expected
 /// phrase).
-fn monsters() -> Vec<(&'static str, Vec<u8>, &'static str)> {
+fn malformed_files() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let deep = format!("x = {}{}\n", "[".repeat(100_000), "]".repeat(100_000));
-    let tables = format!("{SOUND}[{}x]\ny = 1\n", "a.".repeat(20_000));
-    let large = format!("{SOUND}#{}\n", "x".repeat(1 << 20));
+    let tables = format!("{VALID}[{}x]\ny = 1\n", "a.".repeat(20_000));
+    let large = format!("{VALID}#{}\n", "x".repeat(1 << 20));
     vec![
         ("empty", Vec::new(), "a scenario needs `title`"),
         ("deep", deep.into_bytes(), "deep.toml:1:37: nested deeper than 32"),
@@ -147,35 +147,43 @@ fn monsters() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 
 /// Collects error messages for a golden file, and any problems found with them.
 #[derive(Default)]
-struct Sheet {
+struct ErrorLog {
     text: String,
-    wrong: Vec<String>,
+    problems: Vec<String>,
 }
 
-impl Sheet {
+impl ErrorLog {
     /// Runs the program, and records a problem unless it exits with `code` and its error contains
     /// all `phrases`.
-    fn refused(&mut self, dir: &Path, name: &str, arguments: &[&str], code: i32, says: &[&str]) {
+    fn expect_error(
+        &mut self,
+        dir: &Path,
+        name: &str,
+        arguments: &[&str],
+        code: i32,
+        phrases: &[&str],
+    ) {
         let output = command(dir, arguments).output().expect("the program runs");
         let text = String::from_utf8(output.stderr).expect("UTF-8");
-        let mut wrong = |what: String| self.wrong.push(format!("{name}: {what}: {text}"));
+        let mut add_problem =
+            |problem: String| self.problems.push(format!("{name}: {problem}: {text}"));
         if output.status.code() != Some(code) {
-            wrong(format!("{} instead of {code}", output.status));
+            add_problem(format!("{} instead of {code}", output.status));
         }
         if !output.stdout.is_empty() {
-            wrong("unexpected output on stdout".into());
+            add_problem("unexpected output on stdout".into());
         }
         if text.contains("panicked") || text.is_empty() || text.len() > 4_000 {
-            wrong(format!("stderr ({} bytes) is a panic, empty or too long", text.len()));
+            add_problem(format!("stderr ({} bytes) is a panic, empty or too long", text.len()));
         }
-        for word in says.iter().filter(|word| !text.contains(**word)) {
-            wrong(format!("the error lacks `{word}`"));
+        for phrase in phrases.iter().filter(|phrase| !text.contains(**phrase)) {
+            add_problem(format!("the error lacks `{phrase}`"));
         }
         self.text += &format!("{name}, exit {code}\n{text}\n");
     }
 
-    fn compare(self, file: &str) {
-        assert!(self.wrong.is_empty(), "\n{}", self.wrong.join("\n"));
+    fn assert_golden(self, file: &str) {
+        assert!(self.problems.is_empty(), "\n{}", self.problems.join("\n"));
         golden(file, &self.text);
     }
 }
@@ -183,27 +191,33 @@ impl Sheet {
 #[test]
 fn errors_for_broken_files_are_golden() {
     let dir = scratch("broken");
-    fs::write(dir.join("sound.toml"), SOUND).unwrap();
-    let sound = command(&dir, &["show", "sound.toml"]).output().unwrap();
-    assert!(sound.status.success(), "{sound:?}");
-    let mut sheet = Sheet::default();
-    for Case { name, old, new, place, says } in CASES {
+    fs::write(dir.join("sound.toml"), VALID).unwrap();
+    let valid_output = command(&dir, &["show", "sound.toml"]).output().unwrap();
+    assert!(valid_output.status.success(), "{valid_output:?}");
+    let mut log = ErrorLog::default();
+    for Case { name, old, new, location, phrases } in CASES {
         let file = format!("{name}.toml");
-        assert!(SOUND.contains(old), "{name}: `{old}` is not in the valid scenario");
-        fs::write(dir.join(&file), SOUND.replacen(old, new, 1)).unwrap();
-        let place = format!("{file}:{place}: ");
-        sheet.refused(&dir, name, &["run", &file], 65, &[&[place.as_str()], *says].concat());
+        assert!(VALID.contains(old), "{name}: `{old}` is not in the valid scenario");
+        fs::write(dir.join(&file), VALID.replacen(old, new, 1)).unwrap();
+        let location = format!("{file}:{location}: ");
+        log.expect_error(
+            &dir,
+            name,
+            &["run", &file],
+            65,
+            &[&[location.as_str()], *phrases].concat(),
+        );
     }
-    for (name, bytes, says) in monsters() {
+    for (name, bytes, phrases) in malformed_files() {
         let file = format!("{name}.toml");
         fs::write(dir.join(&file), bytes).unwrap();
-        sheet.refused(&dir, name, &["run", &file], 65, &[&file, says]);
+        log.expect_error(&dir, name, &["run", &file], 65, &[&file, phrases]);
     }
     fs::create_dir(dir.join("folder.toml")).unwrap();
     for name in ["missing.toml", "folder.toml"] {
-        sheet.refused(&dir, name, &["run", name], 74, &[name]);
+        log.expect_error(&dir, name, &["run", name], 74, &[name]);
     }
-    sheet.compare("broken.txt");
+    log.assert_golden("broken.txt");
 }
 
 #[test]
@@ -226,21 +240,21 @@ fn errors_for_broken_plans_are_golden() {
             "in format 2, written by version 9.1.0; this program reads format 1",
         ),
     ];
-    let mut sheet = Sheet::default();
-    for (name, bytes, says) in plans {
+    let mut log = ErrorLog::default();
+    for (name, bytes, phrase) in plans {
         let file = format!("{name}.toml");
         fs::write(dir.join(&file), bytes).unwrap();
         let arguments = ["run", "leader_crash", "--plan", &file];
-        sheet.refused(&dir, name, &arguments, 65, &[&file, says]);
+        log.expect_error(&dir, name, &arguments, 65, &[&file, phrase]);
     }
     let arguments = ["run", "leader_crash", "--plan", "missing.toml"];
-    sheet.refused(&dir, "missing", &arguments, 74, &["missing.toml"]);
-    sheet.compare("broken_plans.txt");
+    log.expect_error(&dir, "missing", &arguments, 74, &["missing.toml"]);
+    log.assert_golden("broken_plans.txt");
 }
 
 #[test]
 fn usage_errors_are_golden() {
-    let slips: [(&str, &str); 17] = [
+    let cases: [(&str, &str); 17] = [
         ("run swram", "`swarm`"),
         ("run", "SCENARIO"),
         ("swep swarm", "'sweep'"),
@@ -259,14 +273,14 @@ fn usage_errors_are_golden() {
         ("sweep swarm --unknown-max 101%", "0% to 100%"),
         ("merge here", "--out"),
     ];
-    let mut sheet = Sheet::default();
-    for (line, says) in slips {
+    let mut log = ErrorLog::default();
+    for (line, phrase) in cases {
         let arguments: Vec<&str> = line.split(' ').collect();
-        sheet.refused(root(), line, &arguments, 64, &[says]);
+        log.expect_error(root(), line, &arguments, 64, &[phrase]);
     }
     let arguments = ["run", "swarm", "--set", "heartbeat=5"];
-    sheet.refused(root(), "run swarm --set heartbeat=5", &arguments, 65, &["\"5ms\""]);
-    sheet.compare("broken_usage.txt");
+    log.expect_error(root(), "run swarm --set heartbeat=5", &arguments, 65, &["\"5ms\""]);
+    log.assert_golden("broken_usage.txt");
 }
 
 fn library() -> &'static (&'static Registry, Library) {
@@ -293,17 +307,17 @@ fn library() -> &'static (&'static Registry, Library) {
 
 /// A small change to a file. Positions are fractions of the file's length.
 #[derive(Clone, Debug)]
-enum Damage {
+enum Mutation {
     Flip(Index, u8),
     Delete(Index),
     Insert(Index, &'static str),
     DeleteLine(Index),
     RepeatLine(Index),
     MoveLine(Index, Index),
-    Cut(Index),
+    Truncate(Index),
 }
 
-fn damage() -> impl Strategy<Value = Damage> {
+fn mutation_strategy() -> impl Strategy<Value = Mutation> {
     let at = any::<Index>;
     let piece = prop::sample::select(vec![
         "9",
@@ -330,48 +344,48 @@ fn damage() -> impl Strategy<Value = Damage> {
         "_",
     ]);
     prop_oneof![
-        4 => (at(), 0u8..8).prop_map(|(i, bit)| Damage::Flip(i, bit)),
-        4 => at().prop_map(Damage::Delete),
-        6 => (at(), piece).prop_map(|(i, piece)| Damage::Insert(i, piece)),
-        3 => at().prop_map(Damage::DeleteLine),
-        3 => at().prop_map(Damage::RepeatLine),
-        3 => (at(), at()).prop_map(|(i, j)| Damage::MoveLine(i, j)),
-        1 => at().prop_map(Damage::Cut),
+        4 => (at(), 0u8..8).prop_map(|(i, bit)| Mutation::Flip(i, bit)),
+        4 => at().prop_map(Mutation::Delete),
+        6 => (at(), piece).prop_map(|(i, piece)| Mutation::Insert(i, piece)),
+        3 => at().prop_map(Mutation::DeleteLine),
+        3 => at().prop_map(Mutation::RepeatLine),
+        3 => (at(), at()).prop_map(|(i, j)| Mutation::MoveLine(i, j)),
+        1 => at().prop_map(Mutation::Truncate),
     ]
 }
 
-impl Damage {
-    fn on(&self, bytes: &mut Vec<u8>) {
+impl Mutation {
+    fn apply(&self, bytes: &mut Vec<u8>) {
         if bytes.is_empty() {
             return;
         }
         let mut lines: Vec<Vec<u8>> =
             bytes.split_inclusive(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
         match self {
-            Damage::Flip(i, bit) => {
+            Mutation::Flip(i, bit) => {
                 let i = i.index(bytes.len());
                 bytes[i] ^= 1 << bit;
                 return;
             }
-            Damage::Delete(i) => {
+            Mutation::Delete(i) => {
                 bytes.remove(i.index(bytes.len()));
                 return;
             }
-            Damage::Insert(i, piece) => {
+            Mutation::Insert(i, piece) => {
                 let i = i.index(bytes.len());
                 bytes.splice(i..i, piece.bytes());
                 return;
             }
-            Damage::Cut(i) => {
+            Mutation::Truncate(i) => {
                 bytes.truncate(i.index(bytes.len()));
                 return;
             }
-            Damage::DeleteLine(i) => drop(lines.remove(i.index(lines.len()))),
-            Damage::RepeatLine(i) => {
+            Mutation::DeleteLine(i) => drop(lines.remove(i.index(lines.len()))),
+            Mutation::RepeatLine(i) => {
                 let i = i.index(lines.len());
                 lines.insert(i, lines[i].clone());
             }
-            Damage::MoveLine(i, j) => {
+            Mutation::MoveLine(i, j) => {
                 let line = lines.remove(i.index(lines.len()));
                 lines.insert(j.index(lines.len() + 1), line);
             }
@@ -381,13 +395,13 @@ impl Damage {
 }
 
 /// Loads a file as the program would. Returns whether it is a valid scenario.
-fn read(path: &Path) -> bool {
+fn try_load(path: &Path) -> bool {
     let (registry, library) = library();
     match library.load(path.to_str().expect("UTF-8"), &[]) {
         Ok(scenario) => {
-            let draws = Draws::new(7);
-            let _ = scenario.boot(registry, &draws);
-            let _ = Plan::draw(&scenario.faults, &scenario.swarm, &draws);
+            let rng = Draws::new(7);
+            let _ = scenario.boot(registry, &rng);
+            let _ = Plan::draw(&scenario.faults, &scenario.swarm, &rng);
             true
         }
         Err(LoadError::Data(problems)) => {
@@ -401,7 +415,7 @@ fn read(path: &Path) -> bool {
     }
 }
 
-fn mutant() -> &'static PathBuf {
+fn mutant_path() -> &'static PathBuf {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     PATH.get_or_init(|| scratch("broken-mutants").join("mutant.toml"))
 }
@@ -414,13 +428,13 @@ proptest! {
     })]
 
     #[test]
-    fn no_mutation_panics(damages in prop::collection::vec(damage(), 0..5)) {
+    fn no_mutation_panics(mutations in prop::collection::vec(mutation_strategy(), 0..5)) {
         let mut bytes = include_bytes!("../scenarios/swarm.toml").to_vec();
-        for damage in &damages {
-            damage.on(&mut bytes);
+        for mutation in &mutations {
+            mutation.apply(&mut bytes);
         }
-        fs::write(mutant(), bytes).unwrap();
-        let sound = read(mutant());
-        prop_assert!(sound || !damages.is_empty(), "the unmodified scenario was rejected");
+        fs::write(mutant_path(), bytes).unwrap();
+        let is_valid = try_load(mutant_path());
+        prop_assert!(is_valid || !mutations.is_empty(), "the unmodified scenario was rejected");
     }
 }

@@ -9,11 +9,11 @@ use crate::program::{json, run, scratch};
 
 const FILE: &str = "sim/tests/broker_loads.toml";
 
-fn measure(outcome: &Value, name: &str) -> f64 {
+fn metric(outcome: &Value, name: &str) -> f64 {
     outcome["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name}: {outcome}"))
 }
 
-fn passes(line: &str) -> Value {
+fn run_passing(line: &str) -> Value {
     let outcome = run(&format!("{FILE} {line}"));
     assert_eq!(outcome["verdict"], "pass", "{line}: {outcome}");
     outcome
@@ -21,15 +21,16 @@ fn passes(line: &str) -> Value {
 
 #[test]
 fn every_codec_round_trips_records_in_fewer_bytes() {
-    let with = |codec: &str| passes(&format!("--seed 5 --set workload.1.compression={codec}"));
-    let plain = with("none");
+    let run_with =
+        |codec: &str| run_passing(&format!("--seed 5 --set workload.1.compression={codec}"));
+    let uncompressed = run_with("none");
     // One client sends 2,000 records per second, and four threads of another client add to that.
-    assert!(measure(&plain, "records_acked") > 7_000.0, "{plain}");
+    assert!(metric(&uncompressed, "records_acked") > 7_000.0, "{uncompressed}");
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
-        let packed = with(codec);
-        let share = measure(&packed, "frame_bytes") / measure(&plain, "frame_bytes");
-        assert!(share < 0.6, "{codec}: {share}");
-        assert!(measure(&packed, "records_acked") > 7_000.0, "{codec}: {packed}");
+        let compressed = run_with(codec);
+        let size_ratio = metric(&compressed, "frame_bytes") / metric(&uncompressed, "frame_bytes");
+        assert!(size_ratio < 0.6, "{codec}: {size_ratio}");
+        assert!(metric(&compressed, "records_acked") > 7_000.0, "{codec}: {compressed}");
     }
 }
 
@@ -37,7 +38,7 @@ fn every_codec_round_trips_records_in_fewer_bytes() {
 fn broker_run_is_deterministic() {
     let verified = json(&format!("verify {FILE} --seed 3")).remove(0);
     assert_eq!(verified["same"], true, "{verified}");
-    assert_eq!(verified["digest"], passes("--seed 3")["digest"]);
+    assert_eq!(verified["digest"], run_passing("--seed 3")["digest"]);
 }
 
 #[test]
@@ -48,10 +49,10 @@ fn plan_can_skip_batches() {
                 \n[[skip]]\nclient = 0\nops = [\"0..100000000\"]\n\
                 \n[[skip]]\nclient = 1\nops = [\"0..199\"]\n";
     fs::write(&plan, text).expect("a plan can be written");
-    let some = passes(&format!("--plan {}", plan.display()));
-    let some = measure(&some, "records_acked");
-    let all = 2_000.0 * 4.0;
-    assert!((4_000.0..all - 200.0).contains(&some), "{some}");
+    let partial = run_passing(&format!("--plan {}", plan.display()));
+    let partial = metric(&partial, "records_acked");
+    let total = 2_000.0 * 4.0;
+    assert!((4_000.0..total - 200.0).contains(&partial), "{partial}");
 }
 
 #[test]

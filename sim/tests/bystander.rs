@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kernel::event::OpEnd;
-use kernel::registry::{NoParams, Word, workload};
+use kernel::registry::{Definition, NoParams, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
 /// Returns the registry entry of the `bystander` workload.
-pub fn word() -> Word<Arc<dyn Workload>> {
+pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     workload("bystander", "Nothing.", |_: NoParams| Ok(Bystander))
 }
 

@@ -38,27 +38,27 @@ fn load(name: &str, sets: &[(String, String)]) -> Arc<Scenario> {
     Arc::new(library().load(name, sets).unwrap_or_else(|e| panic!("{name}: {e:?}")))
 }
 
-fn all() -> Vec<Arc<Scenario>> {
+fn all_scenarios() -> Vec<Arc<Scenario>> {
     library().scenario_names().iter().map(|name| load(name, &[])).collect()
 }
 
-fn texts(problems: &[kernel::doc::Problem]) -> String {
+fn format_problems(problems: &[kernel::doc::Problem]) -> String {
     problems.iter().map(|p| format!("{p}\n")).collect()
 }
 
 #[test]
 fn claims_are_consistent() {
-    let all = all();
+    let all = all_scenarios();
     let library = library();
     let problems = audit(&all, &library.document_names());
-    assert!(problems.is_empty(), "\n{}", texts(&problems));
+    assert!(problems.is_empty(), "\n{}", format_problems(&problems));
     for name in library.document_names() {
         let (file, text) = library.document(&name).unwrap();
         let rows = all.iter().flat_map(|s| &s.claims.rows).filter(|row| row.report == name);
         let rows: Vec<&Row> = rows.collect();
         assert!(!rows.is_empty(), "{name}: no scenario claims a row of this report");
         let layout = Layout::read(&file, &text, &rows);
-        assert!(layout.is_ok(), "\n{}", texts(&layout.err().unwrap_or_default()));
+        assert!(layout.is_ok(), "\n{}", format_problems(&layout.err().unwrap_or_default()));
     }
 }
 
@@ -66,7 +66,7 @@ fn claims_are_consistent() {
 /// explains why not.
 #[test]
 fn report_inputs_match_effective_settings() {
-    for scenario in all() {
+    for scenario in all_scenarios() {
         for row in &scenario.claims.rows {
             let Simulated::Setting(key) = &row.simulated else { continue };
             let value = &scenario
@@ -75,9 +75,9 @@ fn report_inputs_match_effective_settings() {
                 .find(|e| e.key == *key)
                 .expect("the setting exists")
                 .value;
-            let told = same(&row.value, value) || !row.note.is_empty();
+            let matches_or_explained = same(&row.value, value) || !row.note.is_empty();
             assert!(
-                told,
+                matches_or_explained,
                 "{}: `{}` claims {}, but the effective value is {value}",
                 row.place, row.row, row.value
             );
@@ -87,7 +87,7 @@ fn report_inputs_match_effective_settings() {
 
 #[test]
 fn siblings_may_differ_only_in_what_the_report_varies() {
-    let mut all = all();
+    let mut all = all_scenarios();
     let pairs = siblings(&all);
     assert!(!pairs.is_empty() && pairs.iter().all(|p| !p.differences.is_empty()));
     let name = pairs[0].other.name.clone();
@@ -97,7 +97,7 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
     // A scenario that inherits through `like` already lists its differences, so clear `like`.
     let sets = [("cluster.hosts", "7"), ("like", "")];
     all[at] = load(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
-    let problems = texts(&audit(&all, &reports));
+    let problems = format_problems(&audit(&all, &reports));
     assert!(problems.contains(&format!("`cluster.hosts` is 3 here and 7 in its sibling `{name}`")));
     let after = siblings(&all).into_iter().find(|p| p.other.name == name).unwrap();
     assert_eq!(after.differences.len(), before + 1);
@@ -110,22 +110,22 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
 /// last divided by the first.
 fn predictions(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
     let outcome = run(scenario, registry(), &Options::seed(0)).expect("the scenario runs");
-    let of = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
-    let number = |row: &Row| match &row.simulated {
-        Simulated::Measure(name, _) => of(name),
+    let metric = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
+    let value_of = |row: &Row| match &row.simulated {
+        Simulated::Measure(name, _) => metric(name),
         Simulated::Order(names, _) => match (names.first()?, names.last()?) {
-            ((None, first), (None, last)) => Some(of(last)? / of(first)?),
+            ((None, first), (None, last)) => Some(metric(last)? / metric(first)?),
             _ => None,
         },
         Simulated::Setting(_) => None,
     };
     let rows = scenario.claims.rows.iter().filter(|row| row.role == Role::Predicted);
-    rows.filter_map(|row| Some((row.row.clone(), number(row)?))).collect()
+    rows.filter_map(|row| Some((row.row.clone(), value_of(row)?))).collect()
 }
 
 /// Constants that affect only fitted rows. A table transaction takes half a millisecond, which
 /// matters only for 10 KB writes, and the constant was fitted to their throughput.
-const NOT_FORETELLING: [&str; 1] = ["cost.table_write.base"];
+const WITHOUT_PREDICTIONS: [&str; 1] = ["cost.table_write.base"];
 
 /// For each constant, the scenario most likely to show its effect. This only shortens the search.
 const TRY_FIRST: [(&str, &str); 5] = [
@@ -148,7 +148,7 @@ fn fewer_rows(scenario: &Scenario) -> Vec<(String, String)> {
 /// to. Scenarios with many CI seeds are fast, so they are tried first.
 #[test]
 fn every_fitted_constant_affects_a_prediction() {
-    let mut all = all();
+    let mut all = all_scenarios();
     all.retain(|s| !s.claims.rows.is_empty());
     let mut constants = BTreeSet::new();
     for scenario in &all {
@@ -159,11 +159,11 @@ fn every_fitted_constant_affects_a_prediction() {
     all.retain(|s| s.claims.rows.iter().any(|row| row.role == Role::Predicted));
     all.sort_by_key(|s| Reverse(s.ci.seeds));
     let mut before = BTreeMap::new();
-    for known in NOT_FORETELLING {
-        let there = constants.iter().any(|(_, constant)| constant == known);
-        assert!(there, "{known} is no longer a fitted constant");
+    for known in WITHOUT_PREDICTIONS {
+        let exists = constants.iter().any(|(_, constant)| constant == known);
+        assert!(exists, "{known} is no longer a fitted constant");
     }
-    constants.retain(|(_, constant)| !NOT_FORETELLING.contains(&constant.as_str()));
+    constants.retain(|(_, constant)| !WITHOUT_PREDICTIONS.contains(&constant.as_str()));
     for (profile, constant) in constants {
         let mut scenarios: Vec<_> = all.iter().filter(|s| s.head.profile.0 == profile).collect();
         scenarios.sort_by_key(|s| !TRY_FIRST.contains(&(&constant, &s.name)));
@@ -197,8 +197,8 @@ fn small_claims_report_is_golden() {
 
 #[test]
 fn json_output_has_every_row_with_all_keys() {
-    let said = json(&format!("reproduce {CLAIMED} --seeds 0..3")).remove(0);
-    let rows = said["rows"].as_array().unwrap();
+    let output = json(&format!("reproduce {CLAIMED} --seeds 0..3")).remove(0);
+    let rows = output["rows"].as_array().unwrap();
     let keys = [
         "claim",
         "constants",
@@ -218,26 +218,26 @@ fn json_output_has_every_row_with_all_keys() {
     for row in rows {
         assert_eq!(row.as_object().unwrap().keys().collect::<Vec<_>>(), keys);
     }
-    let of = |name: &str| rows.iter().find(|row| row["row"] == name).unwrap();
+    let row_named = |name: &str| rows.iter().find(|row| row["row"] == name).unwrap();
     assert_eq!(
-        (&of("test count")["simulated"], &of("test count")["p95"]),
+        (&row_named("test count")["simulated"], &row_named("test count")["p95"]),
         (&20.0.into(), &20.0.into())
     );
-    assert_eq!(of("test count")["verdict"], "inside");
+    assert_eq!(row_named("test count")["verdict"], "inside");
     assert_eq!(
-        (&of("test figure")["verdict"], &of("test figure")["unit"]),
+        (&row_named("test figure")["verdict"], &row_named("test figure")["unit"]),
         (&"outside".into(), &"ms".into())
     );
-    assert_eq!(of("test bound")["verdict"], "inside");
-    assert_eq!(of("test order")["verdict"], "order_holds");
-    assert_eq!(of("test order")["simulated"].as_array().unwrap().len(), 2);
-    assert_eq!(of("test wrong order")["verdict"], "order_broken");
+    assert_eq!(row_named("test bound")["verdict"], "inside");
+    assert_eq!(row_named("test order")["verdict"], "order_holds");
+    assert_eq!(row_named("test order")["simulated"].as_array().unwrap().len(), 2);
+    assert_eq!(row_named("test wrong order")["verdict"], "order_broken");
     assert_eq!(
-        (&of("test missing")["simulated"], &of("test missing")["verdict"]),
+        (&row_named("test missing")["simulated"], &row_named("test missing")["verdict"]),
         (&serde_json::Value::Null, &"n/a".into())
     );
     assert_eq!(
-        (&of("test input")["simulated"], &of("test input")["verdict"]),
+        (&row_named("test input")["simulated"], &row_named("test input")["verdict"]),
         (&"3".into(), &"n/a".into())
     );
 }
@@ -265,38 +265,38 @@ fn errors_for_broken_claims_are_golden() {
         ("varies", ("[cluster]", "varies = [\"cluster.host\"]\n[cluster]"), "`cluster.hosts`?"),
     ];
     let dir = scratch("broken-claims");
-    let sound = fs::read_to_string(root().join(CLAIMED)).unwrap();
-    let mut sheet = String::new();
-    let mut wrong = Vec::new();
-    for (name, (old, new), says) in cases {
-        assert!(sound.contains(old), "{name}: `{old}` is not in the valid scenario");
+    let valid = fs::read_to_string(root().join(CLAIMED)).unwrap();
+    let mut log = String::new();
+    let mut problems = Vec::new();
+    for (name, (old, new), phrase) in cases {
+        assert!(valid.contains(old), "{name}: `{old}` is not in the valid scenario");
         let path = dir.join(format!("{name}.toml"));
-        let text = sound.replacen(old, new, 1).replace("claimed.", &format!("{name}."));
+        let text = valid.replacen(old, new, 1).replace("claimed.", &format!("{name}."));
         fs::write(&path, text).unwrap();
         let output =
             command(root(), &["reproduce", &path.display().to_string(), "--seeds", "0..1"]);
         let output = { output }.output().unwrap();
         let text =
             String::from_utf8(output.stderr).unwrap().replace(&dir.display().to_string(), "");
-        let kept = output.status.code() == Some(65) && output.stdout.is_empty();
-        if !kept || !text.contains(says) || text.contains("panicked") {
-            wrong.push(format!("{name}: {}: {text}", output.status));
+        let is_rejected = output.status.code() == Some(65) && output.stdout.is_empty();
+        if !is_rejected || !text.contains(phrase) || text.contains("panicked") {
+            problems.push(format!("{name}: {}: {text}", output.status));
         }
-        sheet += &format!("{name}, exit 65\n{text}\n");
+        log += &format!("{name}, exit 65\n{text}\n");
     }
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
-    golden("broken_claims.txt", &sheet);
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
+    golden("broken_claims.txt", &log);
 }
 
 #[test]
 fn invalid_reproduce_arguments_are_usage_errors() {
-    for (line, says) in [
+    for (line, phrase) in [
         ("reproduce confman_insight", "did you mean `confman_insights`?"),
         ("reproduce swarm", "no scenario claims a row of `swarm`"),
         ("reproduce 002 --seeds 3..3", "no seed"),
     ] {
         let output = wavetank(&line.split(' ').collect::<Vec<_>>());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.code() == Some(64) && text.contains(says), "{line}: {text}");
+        assert!(output.status.code() == Some(64) && text.contains(phrase), "{line}: {text}");
     }
 }

@@ -16,17 +16,17 @@ use crate::programs::tool_works;
 const PYTHON: &str = "/usr/bin/python3";
 
 /// A directory in which a test writes its files and runs the program.
-struct Lab(PathBuf);
+struct TestDir(PathBuf);
 
 /// A command's exit code, and its stdout and stderr, both verbatim (`raw`) and with whitespace
 /// collapsed (`text`).
-struct Said {
+struct CommandOutput {
     code: i32,
     raw: String,
     text: String,
 }
 
-impl Said {
+impl CommandOutput {
     #[track_caller]
     fn expect(&self, code: i32, phrases: &[&str]) {
         assert_eq!(self.code, code, "{}", self.raw);
@@ -36,12 +36,12 @@ impl Said {
     }
 }
 
-impl Lab {
-    fn new(name: &str) -> Lab {
-        Lab(scratch(&format!("clients_{name}")))
+impl TestDir {
+    fn new(name: &str) -> TestDir {
+        TestDir(scratch(&format!("clients_{name}")))
     }
 
-    fn file(&self, name: &str, text: &str) -> &Lab {
+    fn file(&self, name: &str, text: &str) -> &TestDir {
         fs::write(self.0.join(name), text).unwrap();
         fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(0o755)).unwrap();
         self
@@ -49,7 +49,7 @@ impl Lab {
 
     /// Writes `client.sh`, which prints `load` in the load phase and `after` afterwards, with one
     /// `write` per line.
-    fn client(&self, load: &[&str], after: &[&str]) -> &Lab {
+    fn client(&self, load: &[&str], after: &[&str]) -> &TestDir {
         let echo = |lines: &[&str]| -> String {
             let quoted = lines.iter().map(|line| line.replace('\'', r"'\''"));
             quoted.map(|line| format!("printf '%s\\n' '{line}'\n")).collect()
@@ -62,7 +62,7 @@ impl Lab {
     }
 
     /// Writes `test.toml`: one host runs `server`, and one client runs `client.sh` once.
-    fn scenario(&self, server: &str, more: &str) -> &Lab {
+    fn scenario(&self, server: &str, more: &str) -> &TestDir {
         let text = format!(
             "title = 'test'\nprofile = 'ssd_lan'\nduration = '3s'\n[cluster]\nhosts = 1\n\
              program = '''{server}'''\n[[workload]]\nkind = 'program'\nrun = './client.sh'\ncount = 1\n{more}"
@@ -71,13 +71,13 @@ impl Lab {
     }
 
     /// Runs `wavetank` with the space-separated arguments in `line`.
-    fn run(&self, line: &str) -> Said {
-        let words: Vec<&str> = line.split(' ').collect();
+    fn run(&self, line: &str) -> CommandOutput {
+        let args: Vec<&str> = line.split(' ').collect();
         let output =
-            command(&self.0, &words).env("WAVETANK_STATE", self.0.join("state")).output().unwrap();
+            command(&self.0, &args).env("WAVETANK_STATE", self.0.join("state")).output().unwrap();
         let raw = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let text = raw.split_whitespace().collect::<Vec<_>>().join(" ");
-        Said { code: output.status.code().unwrap(), raw, text }
+        CommandOutput { code: output.status.code().unwrap(), raw, text }
     }
 
     fn json(&self, line: &str) -> Vec<Value> {
@@ -108,22 +108,22 @@ fn lines(lines: &[String]) -> Vec<&str> {
 
 #[test]
 fn pass_reports_what_was_checked() {
-    let lab = Lab::new("pass");
-    lab.client(&[WRITE, READ], &[READ])
+    let dir = TestDir::new("pass");
+    dir.client(&[WRITE, READ], &[READ])
         .scenario(IDLE, "[check]\nalways = ['acked_durable', 'linearizable']");
     let checked = "1 write acknowledged, 1 read back, 2 reads linearizable";
-    lab.run("run test.toml").expect(0, &[checked, "0 faults injected", "2 checks held"]);
-    lab.run("sweep test.toml --seeds 0..3")
+    dir.run("run test.toml").expect(0, &[checked, "0 faults injected", "2 checks held"]);
+    dir.run("sweep test.toml --seeds 0..3")
         .expect(0, &["3 seeds passed: 3 writes acknowledged, 3 read back"]);
-    lab.client(&[], &[]).run("run test.toml").expect(0, &["0 operations printed by the clients"]);
-    lab.client(&[WRITE], &[]).scenario(IDLE, "[check]\nalways = []");
-    lab.run("run test.toml").expect(0, &["no check is enabled"]);
+    dir.client(&[], &[]).run("run test.toml").expect(0, &["0 operations printed by the clients"]);
+    dir.client(&[WRITE], &[]).scenario(IDLE, "[check]\nalways = []");
+    dir.run("run test.toml").expect(0, &["no check is enabled"]);
 }
 
 #[test]
 fn client_mistakes_never_pass() {
-    let lab = Lab::new("mistakes");
-    lab.scenario(IDLE, DURABLE);
+    let dir = TestDir::new("mistakes");
+    dir.scenario(IDLE, DURABLE);
     let invoke = event("invoke", 0, "write", "1");
     let ok = event("ok", 0, "write", "1");
     let buffered = format!("{invoke}\n{ok}");
@@ -141,33 +141,33 @@ fn client_mistakes_never_pass() {
         (&lines(&transfer), &[], 6, "transfer"),
     ];
     for (load, after, code, phrase) in cases {
-        lab.client(load, after).run("run test.toml").expect(code, &[phrase]);
+        dir.client(load, after).run("run test.toml").expect(code, &[phrase]);
     }
 }
 
 #[test]
 fn stale_read_fails_by_default_and_is_shown_with_client_values() {
-    let lab = Lab::new("stale");
+    let dir = TestDir::new("stale");
     let history = sequence(&[
         ("write", r#""old""#, "null"),
         ("write", r#""new""#, "null"),
         ("read", "null", r#""old""#),
     ]);
-    lab.client(&lines(&history), &[]).scenario("sh -c 'echo ready; sleep 1000'", "");
-    let said = lab.run("run test.toml --keep-history kept.edn --report run.html");
-    said.expect(
+    dir.client(&lines(&history), &[]).scenario("sh -c 'echo ready; sleep 1000'", "");
+    let output = dir.run("run test.toml --keep-history kept.edn --report run.html");
+    output.expect(
         1,
         &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#, "n1 | ready"],
     );
-    assert!(!said.text.contains("candidate"), "{}", said.raw);
-    assert!(fs::read_to_string(lab.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
-    lab.run("judge kept.edn").expect(1, &["violated"]);
-    lab.run("run test.toml --allow-stale-reads").expect(0, &["no check is enabled"]);
+    assert!(!output.text.contains("candidate"), "{}", output.raw);
+    assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
+    dir.run("judge kept.edn").expect(1, &["violated"]);
+    dir.run("run test.toml --allow-stale-reads").expect(0, &["no check is enabled"]);
 }
 
 #[test]
 fn transactions_are_checked_at_the_chosen_level() {
-    let lab = Lab::new("levels");
+    let dir = TestDir::new("levels");
     let update = |from: &str, to: &str| format!(r#"[["r", "x", {from}], ["w", "x", {to}]]"#);
     let first = update("null", "1");
     let second = update("null", "2");
@@ -177,43 +177,43 @@ fn transactions_are_checked_at_the_chosen_level() {
         event("ok", 0, "txn", &first),
         event("ok", 1, "txn", &second),
     ];
-    lab.client(&lines(&lost_update), &[]).scenario(IDLE, "");
-    lab.run("run test.toml --consistency read-committed").expect(0, &["2 reads consistent"]);
-    lab.run("run test.toml --consistency snapshot-isolation")
+    dir.client(&lines(&lost_update), &[]).scenario(IDLE, "");
+    dir.run("run test.toml --consistency read-committed").expect(0, &["2 reads consistent"]);
+    dir.run("run test.toml --consistency snapshot-isolation")
         .expect(1, &["consistent:", "lost-update"]);
-    lab.run("run test.toml --model sett").expect(65, &["there is no model `sett`"]);
-    lab.run("run test.toml --model set").expect(6, &["cannot be judged"]);
+    dir.run("run test.toml --model sett").expect(65, &["there is no model `sett`"]);
+    dir.run("run test.toml --model set").expect(6, &["cannot be judged"]);
 }
 
 #[test]
 fn lost_set_element_is_detected() {
-    let lab = Lab::new("set");
+    let dir = TestDir::new("set");
     let adds = sequence(&[("add", "1", "1"), ("add", "2", "2")]);
-    lab.scenario(IDLE, DURABLE);
+    dir.scenario(IDLE, DURABLE);
     for (found, code, phrase) in [("[2, 1]", 0, "2 read back"), ("[1]", 1, "writes lost: 1 of 2")] {
         let read = sequence(&[("read", "null", found)]);
-        lab.client(&lines(&adds), &lines(&read)).run("run test.toml").expect(code, &[phrase]);
+        dir.client(&lines(&adds), &lines(&read)).run("run test.toml").expect(code, &[phrase]);
     }
 }
 
 #[test]
 fn user_text_is_escaped_in_the_output() {
-    let lab = Lab::new("text");
+    let dir = TestDir::new("text");
     let key = r#""key": "a\n::error::x\u001b[2J""#;
     let write = format!(r#"{{"f": "write", {key}, "in": 1}}"#);
     let read = format!(r#"{{"f": "read", {key}}}"#);
-    lab.client(&[&write], &[&read])
+    dir.client(&[&write], &[&read])
         .scenario(r#"sh -c 'printf "\033[2J\r::error::y\n"; sleep 1000'"#, DURABLE);
-    let said = lab.run("run test.toml --trace short");
-    said.expect(1, &["::error::y"]);
-    assert!(!said.raw.contains(['\x1b', '\r']), "{:?}", said.raw);
-    assert!(said.raw.lines().all(|line| !line.trim_start().starts_with("::")), "{}", said.raw);
+    let output = dir.run("run test.toml --trace short");
+    output.expect(1, &["::error::y"]);
+    assert!(!output.raw.contains(['\x1b', '\r']), "{:?}", output.raw);
+    assert!(output.raw.lines().all(|line| !line.trim_start().starts_with("::")), "{}", output.raw);
 }
 
 #[test]
 fn server_exit_is_a_failure_unless_a_stop_was_requested() {
-    let lab = Lab::new("exits");
-    lab.file("client.sh", "#!/bin/sh\nsleep 2\n");
+    let dir = TestDir::new("exits");
+    dir.file("client.sh", "#!/bin/sh\nsleep 2\n");
     let stop = "[[fault]]\nkind = 'stop'\nwhen = '500ms'\nlasts = '100ms'\n";
     for (server, more, code, phrase) in [
         ("sleep 1000 & sleep 1.5; echo fatal; exit 1", "", 3, "exited with 1: fatal"),
@@ -222,7 +222,7 @@ fn server_exit_is_a_failure_unless_a_stop_was_requested() {
         (r#"trap "kill -SEGV $$" TERM; sleep 1000 & wait"#, stop, 3, "exited with 139"),
         ("echo bad option; exit 2", "", 6, "even without faults: n1 exited with 2 n1 | bad option"),
     ] {
-        lab.scenario(&format!("sh -c '{server}'"), more)
+        dir.scenario(&format!("sh -c '{server}'"), more)
             .run("run test.toml")
             .expect(code, &[phrase]);
     }
@@ -230,11 +230,11 @@ fn server_exit_is_a_failure_unless_a_stop_was_requested() {
 
 #[test]
 fn server_that_cannot_restart_after_a_fault_fails() {
-    let lab = Lab::new("first_startup");
-    lab.file("client.sh", "#!/bin/sh\nsleep 1\n");
+    let dir = TestDir::new("first_startup");
+    dir.file("client.sh", "#!/bin/sh\nsleep 1\n");
     let server = "sh -c 'test -e lock && exit 1; touch lock; sleep 1000'";
     let more = "delay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n";
-    lab.scenario(server, more).run("run test.toml").expect(3, &["exited with 1"]);
+    dir.scenario(server, more).run("run test.toml").expect(3, &["exited with 1"]);
 }
 
 #[test]
@@ -242,8 +242,8 @@ fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
-    let lab = Lab::new("hangs");
-    lab.file("store.py", STORE);
+    let dir = TestDir::new("hangs");
+    dir.file("store.py", STORE);
     // Without `sync`, the final power loss could remove the lock file, which would end the hang.
     let server =
         "sh -c 'test -e lock && sleep 1000; touch lock; sync; exec store.py 0.0.0.0 fsync'";
@@ -252,53 +252,53 @@ fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
          program = \"{server}\"\n[[workload]]\nkind = 'wire_put'\nprotocol = 'http'\nport = 8080\n\
          clients = 1\ndelay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n{DURABLE}"
     );
-    lab.file("test.toml", &text).run("run test.toml").expect(1, &["does not answer reads"]);
+    dir.file("test.toml", &text).run("run test.toml").expect(1, &["does not answer reads"]);
 }
 
 #[test]
 fn workload_that_breaks_without_a_fault_does_not_pass() {
-    let lab = Lab::new("breaks_down");
-    lab.scenario(IDLE, DURABLE);
+    let dir = TestDir::new("breaks_down");
+    dir.scenario(IDLE, DURABLE);
     let open = event("invoke", 0, "read", "null");
     let write = sequence(&[("write", "1", "1")]);
     let read = sequence(&[("read", "null", "1")]);
     for (ending, phrase) in
         [("sleep 1000", "did the server hang"), ("echo NameError; exit 1", "c1 | NameError")]
     {
-        lab.client(&[&write[0], &write[1], &open], &lines(&read));
-        let script = fs::read_to_string(lab.0.join("client.sh")).unwrap();
-        lab.file("client.sh", &script.replace("else :", &format!("sleep 0.01; {ending}\nelse :")));
-        let said = lab.run("run test.toml --set think=0ns");
-        said.expect(6, &[phrase]);
+        dir.client(&[&write[0], &write[1], &open], &lines(&read));
+        let script = fs::read_to_string(dir.0.join("client.sh")).unwrap();
+        dir.file("client.sh", &script.replace("else :", &format!("sleep 0.01; {ending}\nelse :")));
+        let output = dir.run("run test.toml --set think=0ns");
+        output.expect(6, &[phrase]);
     }
 }
 
 #[test]
 fn known_client_mistake_still_fails_a_sweep() {
-    let lab = Lab::new("known");
-    lab.client(&["{'f': 'write'}"], &[]).scenario(IDLE, DURABLE);
-    lab.run("sweep test.toml --seeds 0..2 --known known.jsonl --remember").expect(6, &[]);
-    lab.run("sweep test.toml --seeds 0..2 --known known.jsonl --new-only")
+    let dir = TestDir::new("known");
+    dir.client(&["{'f': 'write'}"], &[]).scenario(IDLE, DURABLE);
+    dir.run("sweep test.toml --seeds 0..2 --known known.jsonl --remember").expect(6, &[]);
+    dir.run("sweep test.toml --seeds 0..2 --known known.jsonl --new-only")
         .expect(6, &["not valid JSON"]);
 }
 
 #[test]
 fn read_back_time_is_not_capped() {
-    let lab = Lab::new("within");
+    let dir = TestDir::new("within");
     let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || \
                   { sleep 5; exit 1; }\n";
-    lab.file("client.sh", script)
+    dir.file("client.sh", script)
         .scenario(IDLE, "within = '60s'\n[check]\nalways = ['command_succeeds']");
-    lab.run("run test.toml").expect(0, &[]);
-    lab.run("run test.toml --set within=10s").expect(1, &["until `within` has passed"]);
+    dir.run("run test.toml").expect(0, &[]);
+    dir.run("run test.toml --set within=10s").expect(1, &["until `within` has passed"]);
 }
 
 #[test]
 fn leader_fault_without_a_leader_is_vacuous() {
-    let lab = Lab::new("leader");
+    let dir = TestDir::new("leader");
     let fault = "[[fault]]\nkind = 'crash'\non = 'leader'\nwhen = '1ms'\nlasts = '1ms'\n";
-    lab.client(&[WRITE, READ], &[]).scenario(IDLE, fault);
-    lab.run("sweep test.toml --seeds 0..3")
+    dir.client(&[WRITE, READ], &[]).scenario(IDLE, fault);
+    dir.run("sweep test.toml --seeds 0..3")
         .expect(6, &["no `program` node ever reported that role"]);
 }
 
@@ -330,11 +330,11 @@ fn store_without_fsync_fails_at_any_duration() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
-    let lab = Lab::new("fsync");
-    lab.file("store.py", STORE);
-    let storm = |more: &str, how: &str| {
-        lab.run(&format!(
-            "storm --speaks http --port 8080 --clients 1 --calm {more} -- ./store.py 0.0.0.0 {how}"
+    let dir = TestDir::new("fsync");
+    dir.file("store.py", STORE);
+    let storm = |more: &str, fsync_mode: &str| {
+        dir.run(&format!(
+            "storm --speaks http --port 8080 --clients 1 --calm {more} -- ./store.py 0.0.0.0 {fsync_mode}"
         ))
     };
     let cause = "The final power loss of all hosts causes it";
@@ -348,8 +348,8 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
-    let lab = Lab::new("setup");
-    lab.file("store.py", STORE).file("seed.txt", "x");
+    let dir = TestDir::new("setup");
+    dir.file("store.py", STORE).file("seed.txt", "x");
     for (options, address, cause) in [
         (
             "--speaks http --port 8081",
@@ -362,8 +362,8 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
         let line = format!(
             "storm {options} --duration 1s --clients 1 --env GREETING=hi --file seed.txt:conf/"
         );
-        let said = lab.run(&format!("{line} -- ./store.py {address} fsync"));
-        said.expect(
+        let output = dir.run(&format!("{line} -- ./store.py {address} fsync"));
+        output.expect(
             6,
             &[
                 "1 of 20 in",
@@ -377,29 +377,29 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
 
 #[test]
 fn worker_memory_limit_does_not_apply_to_the_program() {
-    let lab = Lab::new("memory");
-    lab.file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n").scenario(IDLE, "");
-    lab.run("sweep test.toml --seeds 0..1 --memory 512MiB").expect(0, &["1 command exited with 0"]);
+    let dir = TestDir::new("memory");
+    dir.file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n").scenario(IDLE, "");
+    dir.run("sweep test.toml --seeds 0..1 --memory 512MiB").expect(0, &["1 command exited with 0"]);
 }
 
 #[test]
 fn storm_supports_sweep_options() {
-    let lab = Lab::new("sweep");
-    lab.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);
+    let dir = TestDir::new("sweep");
+    dir.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);
     let storm = "storm --client ./client.sh --seeds 0..4 --duration 300ms --jobs 2 --set settle=5s";
-    lab.run(&format!("{storm} --junit j.xml --report r.html -- sleep 1000"))
+    dir.run(&format!("{storm} --junit j.xml --report r.html -- sleep 1000"))
         .expect(1, &["4 of 4 failed"]);
-    assert!(fs::read_to_string(lab.0.join("j.xml")).unwrap().contains("acknowledged writes lost"));
-    assert!(lab.0.join("r.html").exists());
-    let runs = lab.json(&format!("{storm} --out kept --format json -- sleep 1000"));
+    assert!(fs::read_to_string(dir.0.join("j.xml")).unwrap().contains("acknowledged writes lost"));
+    assert!(dir.0.join("r.html").exists());
+    let runs = dir.json(&format!("{storm} --out kept --format json -- sleep 1000"));
     assert_eq!(
         runs.iter().map(|run| run["seed"].as_u64()).collect::<Vec<_>>(),
         [0, 1, 2, 3].map(Some)
     );
-    lab.run(&format!("{storm} --out kept -- sleep 1000"))
+    dir.run(&format!("{storm} --out kept -- sleep 1000"))
         .expect(1, &["4 of 4 seeds are there already"]);
-    lab.client(&[WRITE], &[READ]);
-    lab.run(&format!("{storm} --out kept -- sleep 1000"))
+    dir.client(&[WRITE], &[READ]);
+    dir.run(&format!("{storm} --out kept -- sleep 1000"))
         .expect(65, &["of the programs under test"]);
 }
 
@@ -409,13 +409,13 @@ fn clients_in_the_manual_detect_redis_without_persistence() {
         return;
     }
     let page = fs::read_to_string(root().join("sim/docs/clients.md")).unwrap();
-    let lab = Lab::new("manual");
+    let dir = TestDir::new("manual");
     for language in ["python", "bash"] {
-        lab.file("client", pages::blocks(&page, language)[0]);
+        dir.file("client", pages::blocks(&page, language)[0]);
         let storm =
             "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
-        let durable = lab.run(&format!("{storm} --appendonly yes --appendfsync always"));
+        let durable = dir.run(&format!("{storm} --appendonly yes --appendfsync always"));
         durable.expect(0, &["2 seeds passed", "reads linearizable"]);
-        lab.run(&format!("{storm} --appendonly no")).expect(1, &["acknowledged writes lost"]);
+        dir.run(&format!("{storm} --appendonly no")).expect(1, &["acknowledged writes lost"]);
     }
 }

@@ -8,23 +8,26 @@ use std::fs;
 use crate::program::{run, scratch, wavetank};
 
 /// The duration of the partition in `long_cut.toml`.
-const CUT_MS: f64 = 60_000.0;
+const PARTITION_MS: f64 = 60_000.0;
 /// The maximum election timeout in `long_cut.toml`, and (below) the connect timeout.
-const UPPER_MS: f64 = 300.0;
-const DIAL_MS: f64 = 200.0;
+const MAX_ELECTION_TIMEOUT_MS: f64 = 300.0;
+const CONNECT_TIMEOUT_MS: f64 = 200.0;
 
 /// Returns the milliseconds from the heal until the blocked write is acknowledged.
-fn late(seed: u64, sets: &str) -> f64 {
-    let told = run(&format!("sim/tests/long_cut.toml --seed {seed}{sets}"));
-    assert_eq!(told["verdict"], "pass", "{told}");
-    told["measures"]["write_max"].as_f64().expect("a write") - CUT_MS
+fn recovery_delay_ms(seed: u64, sets: &str) -> f64 {
+    let outcome = run(&format!("sim/tests/long_cut.toml --seed {seed}{sets}"));
+    assert_eq!(outcome["verdict"], "pass", "{outcome}");
+    outcome["measures"]["write_max"].as_f64().expect("a write") - PARTITION_MS
 }
 
 #[test]
 fn store_recovers_promptly_after_a_long_partition() {
     for seed in 0..10 {
-        let late = late(seed, "");
-        assert!(late <= 2.0 * UPPER_MS + DIAL_MS, "seed {seed}: {late} ms");
+        let delay_ms = recovery_delay_ms(seed, "");
+        assert!(
+            delay_ms <= 2.0 * MAX_ELECTION_TIMEOUT_MS + CONNECT_TIMEOUT_MS,
+            "seed {seed}: {delay_ms} ms"
+        );
     }
 }
 
@@ -34,8 +37,8 @@ fn store_recovers_promptly_after_a_long_partition() {
 fn recovery_by_tcp_retransmission_takes_much_longer() {
     let sets = " --set cluster.config.link_timeout=1h --set profile.link_give_up.value=16min";
     for seed in 0..3 {
-        let late = late(seed, sets);
-        assert!((35_000.0..45_000.0).contains(&late), "seed {seed}: {late} ms");
+        let delay_ms = recovery_delay_ms(seed, sets);
+        assert!((35_000.0..45_000.0).contains(&delay_ms), "seed {seed}: {delay_ms} ms");
     }
 }
 
@@ -44,14 +47,14 @@ fn recovery_by_tcp_retransmission_takes_much_longer() {
 /// longer.
 #[test]
 fn follower_detects_a_lost_fetch_response() {
-    const CUT_MS: f64 = 6_500.0;
+    const PARTITION_MS: f64 = 6_500.0;
     // The reconnect backoff plus the connect timeout, each twice the maximum wait of a fetch.
-    const DIALS_MS: f64 = 2.0 * 2.0 * 500.0;
+    const RECONNECT_MS: f64 = 2.0 * 2.0 * 500.0;
     for seed in 0..4 {
-        let told = run(&format!("sim/tests/cut_replica.toml --seed {seed}"));
-        assert_eq!(told["verdict"], "pass", "{told}");
-        let late = told["measures"]["write_max"].as_f64().expect("a write") - CUT_MS;
-        assert!(late <= DIALS_MS, "seed {seed}: {late} ms");
+        let outcome = run(&format!("sim/tests/cut_replica.toml --seed {seed}"));
+        assert_eq!(outcome["verdict"], "pass", "{outcome}");
+        let delay_ms = outcome["measures"]["write_max"].as_f64().expect("a write") - PARTITION_MS;
+        assert!(delay_ms <= RECONNECT_MS, "seed {seed}: {delay_ms} ms");
     }
 }
 
@@ -59,19 +62,22 @@ fn follower_detects_a_lost_fetch_response() {
 /// kernel to retransmit, loading would take about 40 s longer.
 #[test]
 fn grid_workload_resumes_when_a_node_is_reachable_again() {
-    let load = |sets: &str| {
-        let told = run(&format!("sim/tests/cut_grid.toml --seed 1{sets}"));
-        assert_eq!(told["verdict"], "pass", "{told}");
-        told["measures"]["load_time"].as_f64().expect("the `load_time` metric")
+    let load_time = |sets: &str| {
+        let outcome = run(&format!("sim/tests/cut_grid.toml --seed 1{sets}"));
+        assert_eq!(outcome["verdict"], "pass", "{outcome}");
+        outcome["measures"]["load_time"].as_f64().expect("the `load_time` metric")
     };
-    let cut = load("");
-    let calm = load(" --set fault.0.chance=0%");
-    assert!(cut > CUT_MS && cut < CUT_MS + calm, "{cut} and {calm} ms");
+    let partitioned = load_time("");
+    let fault_free = load_time(" --set fault.0.chance=0%");
+    assert!(
+        partitioned > PARTITION_MS && partitioned < PARTITION_MS + fault_free,
+        "{partitioned} and {fault_free} ms"
+    );
 }
 
 /// Returns the number of connections between members that are lost in a 40 s run with `writes` and
 /// `fault`.
-fn lost(name: &str, writes: &str, fault: &str) -> usize {
+fn lost_connections(name: &str, writes: &str, fault: &str) -> usize {
     let text = format!(
         "title = \"{name}\"\nprofile = \"ssd_lan\"\nduration = \"40s\"\nsettle = \"20s\"\n\
          [cluster]\nnode = \"store\"\nhosts = 4\n\
@@ -84,9 +90,9 @@ fn lost(name: &str, writes: &str, fault: &str) -> usize {
     fs::write(&path, text).expect("a scenario can be written");
     let path = path.display().to_string();
     let output = wavetank(&["run", &path, "--seed", "1", "--trace", "full"]);
-    let page = String::from_utf8(output.stdout).expect("UTF-8");
-    assert!(output.status.success(), "{}", &page[..page.len().min(4_000)]);
-    page.lines().filter(|line| line.contains("lost its connection to")).count()
+    let stdout = String::from_utf8(output.stdout).expect("UTF-8");
+    assert!(output.status.success(), "{}", &stdout[..stdout.len().min(4_000)]);
+    stdout.lines().filter(|line| line.contains("lost its connection to")).count()
 }
 
 #[test]
@@ -96,12 +102,16 @@ fn quiet_slow_and_paused_members_keep_their_connections() {
     let fault = |kind: &str| {
         format!("[[fault]]\non = \"follower\"\nwhen = \"2s\"\nlasts = \"30s\"\nkind = {kind}")
     };
-    assert_eq!(lost("quiet", few, ""), 0);
+    assert_eq!(lost_connections("quiet", few, ""), 0);
     assert_eq!(
-        lost("slow", many, &fault("\"link_slow\"\nadds = \"1s\"\nbandwidth = \"1MB/s\"")),
+        lost_connections(
+            "slow",
+            many,
+            &fault("\"link_slow\"\nadds = \"1s\"\nbandwidth = \"1MB/s\"")
+        ),
         0
     );
     // The paused member's window fills once. After that, the leader sends it little more than
     // heartbeats.
-    assert!(lost("paused", many, &fault("\"pause\"")) <= 1);
+    assert!(lost_connections("paused", many, &fault("\"pause\"")) <= 1);
 }

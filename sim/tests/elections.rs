@@ -8,42 +8,44 @@
 use crate::program::{json, scratch, wavetank};
 
 /// Runs a sweep and returns the value of `metric` for each seed, in seed order.
-fn sweep(scenario: &str, seeds: u64, sets: &[&str], measure: &str) -> Vec<f64> {
+fn sweep(scenario: &str, seeds: u64, sets: &[&str], metric: &str) -> Vec<f64> {
     let name = sets.iter().flat_map(|set| set.split('=').next_back()).collect::<Vec<_>>().join("-");
-    let out = scratch(&format!("elections-{scenario}-{name}-{measure}"));
+    let out = scratch(&format!("elections-{scenario}-{name}-{metric}"));
     let sets: String = sets.iter().map(|set| format!(" --set {set}")).collect();
     let line =
         format!("sweep {scenario} --seeds 0..{seeds} --jobs 2 --out {}{sets}", out.display());
     let mut lines = json(&line);
     let summary = lines.pop().expect("a summary");
     assert_eq!(summary["summary"]["failed"], 0, "{summary}");
-    lines.iter().map(|l| l["measures"][measure].as_f64().expect("a leader was elected")).collect()
+    lines.iter().map(|l| l["measures"][metric].as_f64().expect("a leader was elected")).collect()
 }
 
-fn quantile(sorted: &[f64], share: f64) -> f64 {
-    *host::statistics::quantile(sorted, (share * 1e6).round() as u64).expect("there are values")
+fn quantile(sorted: &[f64], fraction: f64) -> f64 {
+    *host::statistics::quantile(sorted, (fraction * 1e6).round() as u64).expect("there are values")
 }
 
 fn mean(all: &[f64]) -> f64 {
     all.iter().sum::<f64>() / all.len() as f64
 }
 
-fn near(what: &str, ours: f64, published: f64, tolerance: f64) {
-    let off = (ours / published - 1.0).abs();
+fn assert_near(label: &str, simulated: f64, published: f64, tolerance: f64) {
+    let deviation = (simulated / published - 1.0).abs();
     assert!(
-        off <= tolerance,
-        "{what}: simulated {ours:.1}, published {published}, {:.1}% off",
-        off * 100.0
+        deviation <= tolerance,
+        "{label}: simulated {simulated:.1}, published {published}, {:.1}% off",
+        deviation * 100.0
     );
 }
 
 /// Returns the probability of a split vote among `s` live servers out of `n`, with uniformly
 /// distributed timeouts. `l` is the message latency as a fraction of the timeout range. A vote
 /// splits if too many servers time out within `l` of the first.
-fn split(n: u64, s: u64, l: f64) -> f64 {
+fn split_vote_probability(n: u64, s: u64, l: f64) -> f64 {
     let choose = |k: u64| (1..=k).map(|i| (s - k + i) as f64 / i as f64).product::<f64>();
-    let most = s - n / 2;
-    (most..=s).map(|k| choose(k) * l.powi(k as i32) * (1.0 - l).powi((s - k) as i32)).sum()
+    let min_candidates = s - n / 2;
+    (min_candidates..=s)
+        .map(|k| choose(k) * l.powi(k as i32) * (1.0 - l).powi((s - k) as i32))
+        .sum()
 }
 
 #[test]
@@ -57,8 +59,8 @@ fn closed_form_matches_the_dissertation() {
         (9, 6, 0.2, 34.5),
         (9, 5, 0.2, 67.2),
     ] {
-        let ours = split(n, s, l) * 100.0;
-        assert!((ours - percent).abs() < 0.06, "{n} {s} {l}: {ours}");
+        let computed = split_vote_probability(n, s, l) * 100.0;
+        assert!((computed - percent).abs() < 0.06, "{n} {s} {l}: {computed}");
     }
 }
 
@@ -72,21 +74,25 @@ fn split_vote_rate_matches_the_closed_form() {
             [latency.as_str(), "cluster.config.election_timeout=1s..2s", "workload.0.lasts=3s"];
         let all = sweep("cold_start_elects", 800, &sets, "elections_split");
         let seeds = all.len() as f64;
-        let chance = split(5, 4, l);
-        let found = all.iter().filter(|terms| **terms > 0.0).count() as f64;
-        let error = (seeds * chance * (1.0 - chance)).sqrt();
-        let off = (found - seeds * chance).abs();
-        assert!(off <= 3.0 * error + 1.0, "{l}: {found} of {seeds}, expected {}", seeds * chance);
+        let probability = split_vote_probability(5, 4, l);
+        let split_seeds = all.iter().filter(|terms| **terms > 0.0).count() as f64;
+        let std_error = (seeds * probability * (1.0 - probability)).sqrt();
+        let deviation = (split_seeds - seeds * probability).abs();
+        assert!(
+            deviation <= 3.0 * std_error + 1.0,
+            "{l}: {split_seeds} of {seeds}, expected {}",
+            seeds * probability
+        );
     }
 }
 
 #[test]
 fn four_of_five_servers_with_equal_logs_match_availsim() {
     let mut all = sweep("cold_start_elects", 1500, &[], "election_won");
-    near("mean", mean(&all), 469.0, 0.03);
+    assert_near("mean", mean(&all), 469.0, 0.03);
     all.sort_by(f64::total_cmp);
-    for (share, published) in [(0.1, 379.0), (0.5, 423.0), (0.9, 562.0), (0.95, 814.0)] {
-        near(&format!("p{}", share * 100.0), quantile(&all, share), published, 0.08);
+    for (fraction, published) in [(0.1, 379.0), (0.5, 423.0), (0.9, 562.0), (0.95, 814.0)] {
+        assert_near(&format!("p{}", fraction * 100.0), quantile(&all, fraction), published, 0.08);
     }
 }
 
@@ -98,8 +104,13 @@ fn wide_timeout_ranges_match_figure_16() {
         let set = format!("cluster.config.election_timeout={range}");
         let mut all = sweep("leader_crash_elects", 500, &[set.as_str()], "election_heard");
         all.sort_by(f64::total_cmp);
-        for (share, published) in [0.1, 0.5, 0.9].into_iter().zip(published) {
-            near(&format!("{range} p{}", share * 100.0), quantile(&all, share), published, 0.1);
+        for (fraction, published) in [0.1, 0.5, 0.9].into_iter().zip(published) {
+            assert_near(
+                &format!("{range} p{}", fraction * 100.0),
+                quantile(&all, fraction),
+                published,
+                0.1,
+            );
         }
     }
 }
@@ -108,13 +119,13 @@ fn wide_timeout_ranges_match_figure_16() {
 /// the paper's.
 #[test]
 fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
-    let won = |restarts: &str| {
+    let mean_election_time = |restarts: &str| {
         let restarts = format!("cluster.config.timer_restarts={restarts}");
         let sets = ["cluster.config.logs=different", restarts.as_str()];
         mean(&sweep("cold_start_elects", 300, &sets, "election_won"))
     };
-    let library = won("new_term");
-    let paper = won("vote_granted");
+    let library = mean_election_time("new_term");
+    let paper = mean_election_time("vote_granted");
     assert!(library > paper * 1.1, "{library} and {paper}");
 }
 
@@ -137,33 +148,39 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
             (digits.parse().expect("a time"), words[3..].to_vec())
         })
         .collect();
-    let of = |host: Option<&str>, what: &[&str], term: &str| {
-        let is = |w: &[&str]| {
+    let time_of = |host: Option<&str>, prefix: &[&str], term: &str| {
+        let is_match = |w: &[&str]| {
             let mut rest = w[1..].iter();
             host.is_none_or(|h| w[0] == h)
-                && what.iter().all(|word| rest.next() == Some(word))
+                && prefix.iter().all(|word| rest.next() == Some(word))
                 && w.windows(2).any(|p| p[0] == "term" && p[1].trim_end_matches(',') == term)
         };
         lines
             .iter()
-            .find(|(_, words)| is(words))
+            .find(|(_, words)| is_match(words))
             .map(|(at, _)| *at)
             .expect("the event is in the trace")
     };
-    let led =
+    let elected =
         lines.iter().rfind(|(_, w)| w.get(1) == Some(&"leader")).expect("a leader was elected");
-    let host = led.1[0];
-    let term = led.1.windows(2).find(|p| p[0] == "term").expect("a term")[1];
+    let host = elected.1[0];
+    let term = elected.1.windows(2).find(|p| p[0] == "term").expect("a term")[1];
     let term = term.trim_end_matches(',');
-    [of(None, &["follower"], term), of(Some(host), &["votes", host], term), led.0]
+    [time_of(None, &["follower"], term), time_of(Some(host), &["votes", host], term), elected.0]
 }
 
 #[test]
 fn candidate_may_request_votes_before_its_own_is_durable_but_leads_only_after() {
     for seed in 0..8 {
-        let [asked, voted, led] = last_election(seed, "at_once");
-        assert!(asked < voted && voted <= led, "seed {seed}: {asked} {voted} {led}");
-        let [asked, voted, led] = last_election(seed, "durable");
-        assert!(voted <= asked && asked < led, "seed {seed}: {asked} {voted} {led}");
+        let [requested, voted, elected] = last_election(seed, "at_once");
+        assert!(
+            requested < voted && voted <= elected,
+            "seed {seed}: {requested} {voted} {elected}"
+        );
+        let [requested, voted, elected] = last_election(seed, "durable");
+        assert!(
+            voted <= requested && requested < elected,
+            "seed {seed}: {requested} {voted} {elected}"
+        );
     }
 }

@@ -25,7 +25,7 @@ pub fn check(shown: &str, printed: &str) -> Result<(), String> {
     for (n, piece) in shown.split(|line| *line == ELISION).enumerate() {
         let last_start = if n == 0 { 0 } else { rest.len() };
         let start = (0..=last_start).find(|start| rest[*start..].starts_with(piece));
-        let start = start.ok_or_else(|| missing(piece, &printed))?;
+        let start = start.ok_or_else(|| mismatch_message(piece, &printed))?;
         rest = &rest[start + piece.len()..];
     }
     if shown.last() == Some(&ELISION) || rest.is_empty() {
@@ -34,7 +34,7 @@ pub fn check(shown: &str, printed: &str) -> Result<(), String> {
     Err(format!("the command also prints:\n{}", rest.join("\n")))
 }
 
-fn missing(piece: &[&str], printed: &[&str]) -> String {
+fn mismatch_message(piece: &[&str], printed: &[&str]) -> String {
     format!("shown:\n{}\nprinted:\n{}", piece.join("\n"), printed.join("\n"))
 }
 
@@ -68,7 +68,7 @@ pub fn renew(shown: &str, printed: &str) -> Result<String, String> {
             }
         }
         if next.is_empty() {
-            return Err(missing(piece, &printed));
+            return Err(mismatch_message(piece, &printed));
         }
         best = next;
     }

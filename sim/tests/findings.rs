@@ -10,20 +10,20 @@ use crate::program::{command, json, root, run, scratch};
 use crate::seeds;
 
 /// Returns the command line for a sweep of three seeds, of which the second fails.
-fn votes() -> String {
+fn forgotten_vote_sweep() -> String {
     let seed = seeds::get("forgotten_vote");
     format!("sweep swarm --seeds {}..{} --plant vote_before_fsync", seed - 1, seed + 2)
 }
 
 /// Returns the command line for a sweep of four seeds starting at `first`, with an injected bug
 /// that a different check catches.
-fn restamps(first: u64) -> String {
+fn restamped_entries_sweep(first: u64) -> String {
     format!("sweep swarm --seeds {first}..{} --plant old_entries_restamped", first + 4)
 }
 
 /// Runs a command line in which `@` stands for `dir`, which is also the state directory. Returns
 /// the exit code, stdout and stderr.
-fn typed(dir: &Path, line: &str, github: bool) -> (i32, String, String) {
+fn run_in(dir: &Path, line: &str, github: bool) -> (i32, String, String) {
     let line = line.replace('@', &dir.display().to_string());
     let mut command = command(root(), &line.split_whitespace().collect::<Vec<_>>());
     command.env("WAVETANK_STATE", dir);
@@ -39,31 +39,35 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     let dir = scratch("findings_forms");
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let files = "--junit @/j.xml --markdown @/page.md --failed-seeds @/failed";
-    let (code, _, said) = typed(&dir, &format!("{} {files}", votes()), true);
+    let (code, _, stderr) = run_in(&dir, &format!("{} {files}", forgotten_vote_sweep()), true);
     let seed = seeds::get("forgotten_vote");
     let failing = format!("swarm --seed {seed} --plant vote_before_fsync");
-    let again = &format!("cargo wavetank run {failing}");
+    let rerun_command = &format!("cargo wavetank run {failing}");
     assert_eq!((code, read("failed")), (1, format!("{seed}\n")));
     assert!(
-        said.contains("::error file=sim/scenarios/swarm.toml,title=swarm%3A one_vote_per_term"),
-        "{said}"
+        stderr.contains("::error file=sim/scenarios/swarm.toml,title=swarm%3A one_vote_per_term"),
+        "{stderr}"
     );
     let outcome = run(&failing);
     let message = outcome["violations"][0]["text"].as_str().unwrap();
     let (first_vote, _) = message.split_once(" and, after").unwrap();
-    assert!(read("page.md").contains(again) && read("page.md").contains(first_vote));
+    assert!(read("page.md").contains(rerun_command) && read("page.md").contains(first_vote));
     assert_eq!(read("summary.md"), read("page.md"));
-    assert!(read("j.xml").contains(r#"tests="2" failures="1""#) && read("j.xml").contains(again));
-
-    let from = "sweep swarm --seeds-from @/failed --failed-seeds @/failed";
-    let (code, page, said) = typed(&dir, &format!("{from} --plant vote_before_fsync"), false);
     assert!(
-        code == 1 && page.contains("1 of 1 failed") && !said.contains("::error"),
-        "{page}{said}"
+        read("j.xml").contains(r#"tests="2" failures="1""#)
+            && read("j.xml").contains(rerun_command)
     );
-    assert_eq!((typed(&dir, from, false).0, read("failed").as_str()), (0, ""));
-    let (code, _, said) = typed(&dir, from, false);
-    assert!(code == 0 && said.contains("no seed to run"), "{said}");
+
+    let rerun_sweep = "sweep swarm --seeds-from @/failed --failed-seeds @/failed";
+    let (code, stdout, stderr) =
+        run_in(&dir, &format!("{rerun_sweep} --plant vote_before_fsync"), false);
+    assert!(
+        code == 1 && stdout.contains("1 of 1 failed") && !stderr.contains("::error"),
+        "{stdout}{stderr}"
+    );
+    assert_eq!((run_in(&dir, rerun_sweep, false).0, read("failed").as_str()), (0, ""));
+    let (code, _, stderr) = run_in(&dir, rerun_sweep, false);
+    assert!(code == 0 && stderr.contains("no seed to run"), "{stderr}");
 }
 
 /// The test below needs two adjacent ranges that have the same single kind of failure.
@@ -71,7 +75,11 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
 fn two_sweeps_have_the_same_failure_in_some_seed() {
     let dir = scratch("findings_alike");
     let kinds = |first: u64| {
-        typed(&dir, &format!("{} --known @/{first}.jsonl --remember", restamps(first)), false);
+        run_in(
+            &dir,
+            &format!("{} --known @/{first}.jsonl --remember", restamped_entries_sweep(first)),
+            false,
+        );
         fs::read_to_string(dir.join(format!("{first}.jsonl"))).unwrap_or_default()
     };
     seeds::find("restamped_entries", (0..400).step_by(8), |first| {
@@ -82,46 +90,54 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
 
 #[test]
 fn only_failures_missing_from_the_known_file_are_new() {
-    let votes = votes();
+    let votes = forgotten_vote_sweep();
     let first = seeds::get("restamped_entries");
     let dir = scratch("findings_known");
     let known = "--known @/known.jsonl";
     assert_eq!(
-        typed(&dir, &format!("{votes} {known} --new-only"), false).0,
+        run_in(&dir, &format!("{votes} {known} --new-only"), false).0,
         1,
         "no failure is known yet"
     );
-    assert_eq!(typed(&dir, &format!("{} {known} --remember", restamps(first)), false).0, 1);
+    assert_eq!(
+        run_in(&dir, &format!("{} {known} --remember", restamped_entries_sweep(first)), false).0,
+        1
+    );
     // Different seeds with the same kind of failure.
-    let later = format!("{} {known}", restamps(first + 4));
-    let (code, page, _) = typed(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
-    assert!(code == 0 && page.contains("seen before") && !page.contains("FAIL"), "{page}");
+    let later = format!("{} {known}", restamped_entries_sweep(first + 4));
+    let (code, stdout, _) = run_in(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
+    assert!(code == 0 && stdout.contains("seen before") && !stdout.contains("FAIL"), "{stdout}");
     assert!(
         fs::read_to_string(dir.join("j.xml"))
             .unwrap()
             .contains(r#"failures="0" errors="0" skipped="1""#)
     );
-    assert_eq!(typed(&dir, &later, false).0, 1, "a known failure still fails without `--new-only`");
-    assert_eq!(typed(&dir, &format!("{votes} {known} --new-only"), false).0, 1);
     assert_eq!(
-        typed(&dir, &format!("sweep swarm --seeds 0..2 --shard 1/2 {known} --remember"), false).0,
+        run_in(&dir, &later, false).0,
+        1,
+        "a known failure still fails without `--new-only`"
+    );
+    assert_eq!(run_in(&dir, &format!("{votes} {known} --new-only"), false).0, 1);
+    assert_eq!(
+        run_in(&dir, &format!("sweep swarm --seeds 0..2 --shard 1/2 {known} --remember"), false).0,
         0
     );
     assert_eq!(
-        typed(&dir, &format!("{later} --new-only"), false).0,
+        run_in(&dir, &format!("{later} --new-only"), false).0,
         0,
         "a shard must not remove known failures"
     );
     // Once a full sweep no longer has a failure, that failure counts as new again.
-    assert_eq!(typed(&dir, &format!("sweep swarm --seeds 0..2 {known} --remember"), false).0, 0);
-    assert_eq!(typed(&dir, &format!("{later} --new-only"), false).0, 1);
+    assert_eq!(run_in(&dir, &format!("sweep swarm --seeds 0..2 {known} --remember"), false).0, 0);
+    assert_eq!(run_in(&dir, &format!("{later} --new-only"), false).0, 1);
 }
 
 /// Reads the sample file of format `known 1`.
 #[test]
 fn known_failures_from_an_earlier_version_are_recognised() {
-    let line = format!("{} --known sim/tests/released/known_1.jsonl --new-only", votes());
-    assert_eq!(typed(&scratch("findings_sample"), &line, false).0, 0);
+    let line =
+        format!("{} --known sim/tests/released/known_1.jsonl --new-only", forgotten_vote_sweep());
+    assert_eq!(run_in(&scratch("findings_sample"), &line, false).0, 0);
 }
 
 #[test]
@@ -130,11 +146,11 @@ fn missing_shard_is_reported_with_the_command_that_runs_it() {
     for shard in [1, 3] {
         let line =
             format!("sweep cold_start_elects --seeds 0..7 --shard {shard}/3 --out @/part{shard}");
-        assert_eq!(typed(&dir, &line, false).0, 0);
+        assert_eq!(run_in(&dir, &line, false).0, 0);
     }
     let merge = "merge @/part1 @/part2 @/part3 --out @/whole --junit @/j.xml";
-    let (code, page, _) = typed(&dir, merge, false);
-    let line = page
+    let (code, stdout, _) = run_in(&dir, merge, false);
+    let line = stdout
         .lines()
         .find_map(|line| line.strip_prefix("  shard 2/3 has 0 of 2 seeds:  cargo wavetank"));
     assert_eq!(code, 65);
@@ -143,10 +159,10 @@ fn missing_shard_is_reported_with_the_command_that_runs_it() {
             .unwrap()
             .contains(r#"<failure type="sweep" message="2 seeds"#)
     );
-    assert_eq!(typed(&dir, line.unwrap_or_else(|| panic!("{page}")), false).0, 0);
-    assert_eq!(typed(&dir, merge, false).0, 0);
+    assert_eq!(run_in(&dir, line.unwrap_or_else(|| panic!("{stdout}")), false).0, 0);
+    assert_eq!(run_in(&dir, merge, false).0, 0);
     // A missing directory is an error even if the other seeds have no gap.
-    assert_eq!(typed(&dir, "merge @/whole @/later --out @/all", false).0, 65);
+    assert_eq!(run_in(&dir, "merge @/whole @/later --out @/all", false).0, 65);
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn fresh_host_installs_a_snapshot_and_reaches_the_same_state() {
 }
 
 /// Returns the Raft events of host `n5`, in order.
-fn told_by_n5(seed: u64) -> Vec<String> {
+fn raft_events_of_n5(seed: u64) -> Vec<String> {
     let seed = seed.to_string();
     let output = wavetank(&["run", SCENARIO, "--seed", &seed, "--trace", "full"]);
     assert!(output.status.success(), "{output:?}");
@@ -30,26 +30,30 @@ fn told_by_n5(seed: u64) -> Vec<String> {
     // The trace follows the rerun command that ends every report.
     let (_, trace) =
         text.rsplit_once("cargo wavetank run").expect("the report ends with a rerun command");
-    let told = |line: &str| {
+    let parse_event = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let at = words.windows(2).position(|pair| pair == ["raft", "n5"])?;
         Some(words[at + 2..].join(" "))
     };
-    trace.lines().filter_map(told).collect()
+    trace.lines().filter_map(parse_event).collect()
 }
 
 #[test]
 fn fresh_host_has_no_entries_before_the_snapshot() {
     for seed in 0..2 {
-        let told = told_by_n5(seed);
-        let first = told.first().expect("n5 starts");
+        let events = raft_events_of_n5(seed);
+        let first = events.first().expect("n5 starts");
         assert!(first.starts_with("recovered") && first.ends_with("term 0, log to 0, snapshot 0"));
-        let find = |what: &str, so: &str| {
-            told.iter()
-                .position(|t| t.starts_with(what) && t.contains(so))
+        let find = |prefix: &str, substring: &str| {
+            events
+                .iter()
+                .position(|t| t.starts_with(prefix) && t.contains(substring))
                 .expect("the event is in the trace")
         };
         let installed = find("snapshot", "installed");
-        assert!(installed < find("appends", "to") && installed < find("applied", "to"), "{told:?}");
+        assert!(
+            installed < find("appends", "to") && installed < find("applied", "to"),
+            "{events:?}"
+        );
     }
 }

@@ -25,8 +25,8 @@ fn real_row_contents_change_no_metric() {
     let written = run("written");
     assert_eq!(derived["verdict"], "pass", "{derived}");
     assert_eq!(derived["measures"]["rows_loaded"], 200_000.0);
-    for busy in ["checkpoints_min", "page_replacements", "throttlings"] {
-        assert!(derived["measures"][busy].as_f64() > Some(0.0), "{busy}: {derived}");
+    for metric in ["checkpoints_min", "page_replacements", "throttlings"] {
+        assert!(derived["measures"][metric].as_f64() > Some(0.0), "{metric}: {derived}");
     }
     assert_eq!(result(&derived), result(&written));
 }
@@ -43,20 +43,23 @@ fn too_small_disk_is_reported() {
 /// blocked on its disk cannot be read in one attempt, and is reported as unreadable.
 #[test]
 fn too_small_disk_loses_no_rows() {
-    let kept = program::scratch("grid_full").join("trace.txt");
+    let trace_path = program::scratch("grid_full").join("trace.txt");
     let sets = "--set retries=1 --set retry_timeout=3s --set disk_capacity=400MiB";
-    let line = format!("sim/tests/grid.toml {sets} --keep-trace {}", kept.display());
+    let line = format!("sim/tests/grid.toml {sets} --keep-trace {}", trace_path.display());
     assert_eq!(program::run(&line)["class"], "liveness");
-    let trace = std::fs::read_to_string(&kept).expect("a trace");
+    let trace = std::fs::read_to_string(&trace_path).expect("a trace");
     let count = |text: &str| trace.lines().filter(|line| line.contains(text)).count();
     let read = count(" missing, ");
-    let whole = count(" rows, 0 missing, 0 strange");
-    let unread = count(" could not be read");
+    let complete = count(" rows, 0 missing, 0 strange");
+    let unreadable = count(" could not be read");
     assert!(
-        trace.contains("gives up") && read == whole,
-        "only {whole} of {read} partitions are complete"
+        trace.contains("gives up") && read == complete,
+        "only {complete} of {read} partitions are complete"
     );
-    assert!(read > unread && read + unread == 10, "{read} partitions read, {unread} unreadable");
+    assert!(
+        read > unreadable && read + unreadable == 10,
+        "{read} partitions read, {unreadable} unreadable"
+    );
 }
 
 /// Nodes crash, and their disks fill up and free up again. Every acknowledged row must be read
@@ -77,14 +80,14 @@ fn acknowledged_rows_survive_crashes_and_full_disks() {
 
 #[test]
 fn invalid_settings_are_rejected() {
-    for (set, why) in [
+    for (set, expected) in [
         ("page=0", "`0` is out of range; allowed: 1 to 25000"),
         ("replicas=7", "replicas 7 is more than there are hosts, 5"),
     ] {
         let output = program::wavetank(&["run", "stream_500x8_index_before", "--set", set]);
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(65), "{told}");
-        assert!(told.contains(why), "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(65), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
     }
 }
 
@@ -93,7 +96,7 @@ fn invalid_settings_are_rejected() {
 #[test]
 fn insufficient_memory_is_reported() {
     let output = program::wavetank(&["run", "sim/tests/grid.toml", "--set", "pages=10000000"]);
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert_eq!(output.status.code(), Some(2), "{told}");
-    assert!(told.contains("node gave up: 163840000000 bytes do not fit"), "{told}");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert_eq!(output.status.code(), Some(2), "{stdout}");
+    assert!(stdout.contains("node gave up: 163840000000 bytes do not fit"), "{stdout}");
 }

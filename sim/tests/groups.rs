@@ -19,7 +19,7 @@ use host::{Chunks, Host, Members};
 use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckWord, Claim, Registry, node};
+use kernel::registry::{CheckDefinition, Claim, Registry, node};
 use kernel::run::{Options, leak, run};
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Image, Raft, StateMachine};
@@ -28,21 +28,21 @@ use crate::bystander;
 
 const GROUPS: [u32; 4] = [1, 2, 3, 7];
 /// The number of entries that each group must apply.
-const GOAL: u64 = 350;
+const TARGET_ENTRIES: u64 = 350;
 const SEEDS: u64 = 8;
 
 /// A group's state machine: a checksum that depends on all its entries and their order.
-struct Sum {
+struct Checksum {
     group: u32,
     value: u64,
     /// The number of entries applied. Shared with the proposer, which stops at `TARGET_ENTRIES`.
     entries: Arc<AtomicU64>,
 }
 
-impl StateMachine for Sum {
+impl StateMachine for Checksum {
     fn apply(&mut self, index: u64, _: u64, _: &Bytes, data: &Bytes) -> Bytes {
-        let own = data.iter().all(|b| u32::from(*b) == self.group);
-        assert!(own, "group {} received an entry of another group", self.group);
+        let is_own_group = data.iter().all(|b| u32::from(*b) == self.group);
+        assert!(is_own_group, "group {} received an entry of another group", self.group);
         self.value = self.value.wrapping_mul(31).wrapping_add(index + data.len() as u64);
         self.entries.fetch_add(u64::from(!data.is_empty()), Ordering::Relaxed);
         Bytes::new()
@@ -80,22 +80,29 @@ impl StateMachine for Sum {
     }
 }
 
-async fn groups(host: Host, config: Config, members: Members) -> io::Result<()> {
+async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()> {
     let counts: BTreeMap<u32, Arc<AtomicU64>> = GROUPS.map(|g| (g, Arc::default())).into();
-    let sum = |group| -> Box<dyn StateMachine> {
-        Box::new(Sum { group, value: 0, entries: counts[&group].clone() })
+    let new_state_machine = |group| -> Box<dyn StateMachine> {
+        Box::new(Checksum { group, value: 0, entries: counts[&group].clone() })
     };
-    let raft = raft_driver::start(&host, &config, &members, &GROUPS, sum).await?;
+    let raft = raft_driver::start(&host, &config, &members, &GROUPS, new_state_machine).await?;
     for (group, entries) in &counts {
-        let lead = lead(host.clone(), raft.clone(), *group, members.me, entries.clone());
+        let lead =
+            propose_while_leader(host.clone(), raft.clone(), *group, members.me, entries.clone());
         host.thread("load").spawn("lead", lead);
     }
     raft.ended().await
 }
 
 /// Proposes entries to `group` whenever this host leads it, until `TARGET_ENTRIES` are applied.
-async fn lead(host: Host, raft: Raft, group: u32, me: u64, entries: Arc<AtomicU64>) {
-    while entries.load(Ordering::Relaxed) < GOAL {
+async fn propose_while_leader(
+    host: Host,
+    raft: Raft,
+    group: u32,
+    me: u64,
+    entries: Arc<AtomicU64>,
+) {
+    while entries.load(Ordering::Relaxed) < TARGET_ENTRIES {
         host.clock().sleep(Duration::from_millis(8)).await;
         if raft.leader(group) != me {
             continue;
@@ -109,7 +116,7 @@ async fn lead(host: Host, raft: Raft, group: u32, me: u64, entries: Arc<AtomicU6
 
 /// Records what a run exercised, so that the test can tell that it was not vacuous.
 #[derive(Default)]
-struct Seen {
+struct Coverage {
     applied: BTreeMap<u32, u64>,
     leaders: BTreeSet<usize>,
     installed: BTreeSet<u32>,
@@ -117,21 +124,21 @@ struct Seen {
     segments: BTreeMap<(usize, u64), BTreeSet<u32>>,
 }
 
-impl Check for Seen {
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        match fact.get() {
+impl Check for Coverage {
+    fn observe(&mut self, event: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        match event.get() {
             Some(RaftEvent::Applied { group, last, .. }) => {
-                let furthest = self.applied.entry(*group).or_default();
-                *furthest = (*last).max(*furthest);
+                let max_applied = self.applied.entry(*group).or_default();
+                *max_applied = (*last).max(*max_applied);
             }
             Some(RaftEvent::Leader { .. }) => {
-                self.leaders.insert(fact.host);
+                self.leaders.insert(event.host);
             }
             Some(RaftEvent::SnapshotInstalled { group, .. }) => {
                 self.installed.insert(*group);
             }
             Some(RaftEvent::AppendAcked { group, wal_segment, .. }) => {
-                self.segments.entry((fact.host, *wal_segment)).or_default().insert(*group);
+                self.segments.entry((event.host, *wal_segment)).or_default().insert(*group);
             }
             _ => {}
         }
@@ -140,10 +147,10 @@ impl Check for Seen {
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
         let count = |name, value| Measure { name, value, unit: Unit::Count };
-        let least = GROUPS.iter().map(|g| self.applied.get(g).copied().unwrap_or(0)).min();
+        let min_applied = GROUPS.iter().map(|g| self.applied.get(g).copied().unwrap_or(0)).min();
         let shared = self.segments.values().filter(|groups| groups.len() == GROUPS.len()).count();
         vec![
-            count("applied_by_every_group", least.unwrap_or(0)),
+            count("applied_by_every_group", min_applied.unwrap_or(0)),
             count("hosts_that_led", self.leaders.len() as u64),
             count("groups_that_installed", self.installed.len() as u64),
             count("segments_of_all_groups", shared as u64),
@@ -152,14 +159,14 @@ impl Check for Seen {
 }
 
 fn registry() -> Registry {
-    let seen = CheckWord {
+    let coverage = CheckDefinition {
         word: "seen",
         about: "Measures what the run exercised.",
         claim: Claim::Measures,
-        make: |_| Ok(Box::new(Seen::default())),
+        make: |_| Ok(Box::new(Coverage::default())),
     };
     let mut checks = checks::words();
-    checks.push(seen);
+    checks.push(coverage);
     Registry {
         nodes: vec![node(
             "groups",
@@ -167,9 +174,9 @@ fn registry() -> Registry {
             raft_driver::PLANTS,
             store::EVENTS,
             Config::validate,
-            groups,
+            run_node,
         )],
-        workloads: vec![bystander::word()],
+        workloads: vec![bystander::registry_entry()],
         faults: faults::words(),
         checks,
         ..Registry::default()
@@ -190,14 +197,14 @@ fn groups_sharing_a_log_stay_isolated_and_converge() {
     for seed in 0..SEEDS {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        assert!(count(&outcome, "applied_by_every_group") >= GOAL, "seed {seed}");
+        assert!(count(&outcome, "applied_by_every_group") >= TARGET_ENTRIES, "seed {seed}");
         assert!(count(&outcome, "hosts_that_led") >= 2, "seed {seed}");
         assert!(count(&outcome, "segments_of_all_groups") >= 5, "seed {seed}");
 
         assert!(outcome.fired.len() >= 3, "seed {seed}: {:?}", outcome.fired);
         installed = count(&outcome, "groups_that_installed").max(installed);
-        for (word, times) in &outcome.sometimes {
-            *reached.entry(word.clone()).or_default() += times;
+        for (name, times) in &outcome.sometimes {
+            *reached.entry(name.clone()).or_default() += times;
         }
         let perturbed = Options { perturbed: true, other_wall: true, ..Options::seed(seed) };
         let again = run(&scenario, registry, &perturbed).unwrap();

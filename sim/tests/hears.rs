@@ -3,27 +3,27 @@
 
 use std::sync::Arc;
 
-use kernel::check::{Check, Conclusion, Excused, Fact, Finding, Measure, Standing, View};
+use kernel::check::{Check, Conclusion, Excused, Fact, Finding, LivenessStatus, Measure, View};
 use kernel::library::Library;
 use kernel::outcome::Outcome;
-use kernel::registry::{CheckWord, MakeCheck, Registry};
+use kernel::registry::{CheckDefinition, MakeCheck, Registry};
 use kernel::run::{Options, leak, run};
 
 use crate::tank;
 
 /// Wraps a check so that it receives every event.
-struct AllEars(Box<dyn Check>);
+struct Unfiltered(Box<dyn Check>);
 
-impl Check for AllEars {
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.0.observe(fact, view)
+impl Check for Unfiltered {
+    fn observe(&mut self, event: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        self.0.observe(event, view)
     }
 
     fn conclude(&mut self, view: &View<'_>) -> Conclusion {
         self.0.conclude(view)
     }
 
-    fn standing(&self, view: &View<'_>) -> Standing {
+    fn standing(&self, view: &View<'_>) -> LivenessStatus {
         self.0.standing(view)
     }
 
@@ -52,9 +52,9 @@ impl Check for AllEars {
     }
 }
 
-fn all_ears<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_unfiltered<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let check = (checks::words()[N].make)(argument)?;
-    Ok(Box::new(AllEars(check)))
+    Ok(Box::new(Unfiltered(check)))
 }
 
 /// Generates one constructor per check. A constructor is a plain function pointer, so the indices
@@ -71,24 +71,28 @@ macro_rules! unfiltered_constructors {
     };
 }
 
-const ALL_EARS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
+const UNFILTERED_CONSTRUCTORS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
 
 fn registry() -> Registry {
-    let words = checks::words();
-    assert!(words.len() <= ALL_EARS.len());
-    let asked = |(word, make): (CheckWord, &MakeCheck)| CheckWord { make: *make, ..word };
-    Registry { checks: words.into_iter().zip(&ALL_EARS).map(asked).collect(), ..tank::registry() }
+    let entries = checks::words();
+    assert!(entries.len() <= UNFILTERED_CONSTRUCTORS.len());
+    let unfiltered =
+        |(entry, make): (CheckDefinition, &MakeCheck)| CheckDefinition { make: *make, ..entry };
+    Registry {
+        checks: entries.into_iter().zip(&UNFILTERED_CONSTRUCTORS).map(unfiltered).collect(),
+        ..tank::registry()
+    }
 }
 
-fn says(outcome: &Outcome) -> String {
+fn summarize(outcome: &Outcome) -> String {
     let Outcome { verdict, digest, violations, undecided, sometimes, measures, .. } = outcome;
     format!("{verdict:?} {digest} {violations:?} {undecided:?} {sometimes:?} {measures:?}")
 }
 
 #[test]
 fn unsubscribed_events_do_not_affect_any_check() {
-    let usual = leak(tank::registry());
-    let asked = leak(registry());
+    let filtered = leak(tank::registry());
+    let unfiltered = leak(registry());
     let load = |registry: &'static Registry, name: &str| {
         let found = Library::find(registry).load(name, &[]);
         Arc::new(found.unwrap_or_else(|problems| panic!("{name}: {problems:?}")))
@@ -117,16 +121,22 @@ fn unsubscribed_events_do_not_affect_any_check() {
             ],
         ),
     ] {
-        let one = load(usual, name);
-        let other = load(asked, name);
-        for plant in plants {
+        let with_filter = load(filtered, name);
+        let without_filter = load(unfiltered, name);
+        for bug in plants {
             for seed in 0..seeds {
-                let plants = if plant.is_empty() { vec![] } else { vec![plant.to_string()] };
+                let plants = if bug.is_empty() { vec![] } else { vec![bug.to_string()] };
                 let options = || Options { plants: plants.clone(), ..Options::seed(seed) };
-                let one = run(&one, usual, &options()).expect("the scenario runs");
-                let other = run(&other, asked, &options()).expect("the scenario runs");
-                assert_eq!(says(&one), says(&other), "{name}, seed {seed}, {plant}");
-                failed += u64::from(!one.violations.is_empty());
+                let with_filter =
+                    run(&with_filter, filtered, &options()).expect("the scenario runs");
+                let without_filter =
+                    run(&without_filter, unfiltered, &options()).expect("the scenario runs");
+                assert_eq!(
+                    summarize(&with_filter),
+                    summarize(&without_filter),
+                    "{name}, seed {seed}, {bug}"
+                );
+                failed += u64::from(!with_filter.violations.is_empty());
             }
         }
     }

@@ -13,12 +13,12 @@ use crate::program::{command, json_lines, scratch};
 
 /// Returns a history in the format of `run --keep-history`: a write of 1, then a read that returns
 /// `read_value`.
-fn edn(found: &str) -> String {
+fn edn(read_value: &str) -> String {
     let events = [
         ("invoke", "write", "1"),
         ("ok", "write", "1"),
         ("invoke", "read", "nil"),
-        ("ok", "read", found),
+        ("ok", "read", read_value),
     ];
     let line = |(i, (kind, f, value)): (usize, (&str, &str, &str))| {
         format!("{{:index {i}, :process 3, :type :{kind}, :f :{f}, :value [\"k\" {value}]}}\n")
@@ -32,7 +32,7 @@ const LOG: &str =
 const JSONL: &str = "{\"id\": \"own\", \"model\": \"set\", \"ops\": []}\n";
 
 /// Encodes a short text as gzip, in one stored (uncompressed) block.
-fn packed(text: &str) -> Vec<u8> {
+fn gzip(text: &str) -> Vec<u8> {
     let bit = |crc: u32, _| (crc >> 1) ^ (0xedb8_8320 * (crc & 1));
     let crc = !text.bytes().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(byte), bit));
     let len = text.len() as u16;
@@ -41,7 +41,7 @@ fn packed(text: &str) -> Vec<u8> {
     [&head[..], &block, &crc.to_le_bytes(), &u32::from(len).to_le_bytes()].concat()
 }
 
-fn start(dir: &Path, line: &str) -> Child {
+fn spawn_judge(dir: &Path, line: &str) -> Child {
     let arguments: Vec<&str> = ["judge"].into_iter().chain(line.split(' ')).collect();
     let mut judge = command(dir, &arguments);
     judge.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -49,10 +49,10 @@ fn start(dir: &Path, line: &str) -> Child {
 }
 
 /// Waits for `child` to exit and returns its output. Kills it after 60 s.
-fn ended(mut child: Child) -> Output {
-    let begun = Instant::now();
+fn wait_for_exit(mut child: Child) -> Output {
+    let started = Instant::now();
     while child.try_wait().unwrap().is_none() {
-        if begun.elapsed() > Duration::from_secs(60) {
+        if started.elapsed() > Duration::from_secs(60) {
             child.kill().unwrap();
         }
         sleep(Duration::from_millis(10));
@@ -63,31 +63,30 @@ fn ended(mut child: Child) -> Output {
 #[test]
 fn format_is_detected_from_file_content() {
     let dir = scratch("histories-content");
-    fs::write(dir.join("a"), packed(&format!("\u{feff}{}", edn("1").replace('\n', "\r\n"))))
-        .unwrap();
+    fs::write(dir.join("a"), gzip(&format!("\u{feff}{}", edn("1").replace('\n', "\r\n")))).unwrap();
     fs::write(dir.join("b.edn"), LOG).unwrap();
-    fs::write(dir.join("c.log"), packed(JSONL)).unwrap();
-    let output = ended(start(&dir, "a b.edn c.log --format json"));
+    fs::write(dir.join("c.log"), gzip(JSONL)).unwrap();
+    let output = wait_for_exit(spawn_judge(&dir, "a b.edn c.log --format json"));
     let lines = json_lines(&output.stdout);
     let verdicts: Vec<_> = lines.iter().map(|line| &line["verdict"]).collect();
     assert_eq!(verdicts, ["linearizable", "violated", "unknown"], "{output:?}");
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(ended(start(&dir, "b.edn --init 0")).status.code(), Some(0));
+    assert_eq!(wait_for_exit(spawn_judge(&dir, "b.edn --init 0")).status.code(), Some(0));
 }
 
 #[test]
 fn violation_is_reported_with_its_prefix_and_a_diagram() {
     let dir = scratch("histories-picture");
     fs::write(dir.join("stale"), edn("nil")).unwrap();
-    let output = ended(start(&dir, "stale"));
-    let says = String::from_utf8(output.stdout).unwrap();
+    let output = wait_for_exit(spawn_judge(&dir, "stale"));
+    let stdout = String::from_utf8(output.stdout).unwrap();
     for part in
         ["the first 4 events show it, up to line 5", "possible was: read -> 1", "=read -> nil="]
     {
-        assert!(says.contains(part), "{says}");
+        assert!(stdout.contains(part), "{stdout}");
     }
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(ended(start(&dir, "stale --nil-read any")).status.code(), Some(0));
+    assert_eq!(wait_for_exit(spawn_judge(&dir, "stale --nil-read any")).status.code(), Some(0));
 }
 
 #[test]
@@ -96,9 +95,9 @@ fn truncated_file_is_rejected_without_affecting_other_files() {
     let good = edn("1");
     fs::write(dir.join("good"), &good).unwrap();
     fs::write(dir.join("cut"), &good[..good.len() - 5]).unwrap();
-    fs::write(dir.join("cut.gz"), &packed(&good)[..100]).unwrap();
+    fs::write(dir.join("cut.gz"), &gzip(&good)[..100]).unwrap();
     for name in ["cut", "cut.gz"] {
-        let output = ended(start(&dir, &format!("{name} good --format json")));
+        let output = wait_for_exit(spawn_judge(&dir, &format!("{name} good --format json")));
         assert_eq!(
             (output.status.code(), json_lines(&output.stdout).len()),
             (Some(65), 1),
@@ -106,7 +105,7 @@ fn truncated_file_is_rejected_without_affecting_other_files() {
         );
         assert!(output.stderr.starts_with(format!("error: {name}: ").as_bytes()), "{output:?}");
     }
-    assert_eq!(ended(start(&dir, "cut --watch --idle 1")).status.code(), Some(0));
+    assert_eq!(wait_for_exit(spawn_judge(&dir, "cut --watch --idle 1")).status.code(), Some(0));
 }
 
 #[test]
@@ -116,23 +115,23 @@ fn watch_waits_for_a_partial_line_and_exits_at_the_violation() {
     let (head, rest) = stale.as_bytes().split_at(stale.len() - 5);
     let mut file = File::create(dir.join("growing")).unwrap();
     file.write_all(head).unwrap();
-    let mut child = start(&dir, "growing --watch");
+    let mut child = spawn_judge(&dir, "growing --watch");
     sleep(Duration::from_millis(500));
     assert!(child.try_wait().unwrap().is_none());
     file.write_all(rest).unwrap();
-    assert_eq!(ended(child).status.code(), Some(1));
+    assert_eq!(wait_for_exit(child).status.code(), Some(1));
 }
 
 #[test]
 fn watch_on_stdin_exits_at_eof_or_at_a_violation() {
     let dir = scratch("histories-stdin");
-    for (found, code) in [("1", 0), ("2", 1)] {
-        let mut child = start(&dir, "- --watch");
+    for (read_value, code) in [("1", 0), ("2", 1)] {
+        let mut child = spawn_judge(&dir, "- --watch");
         let mut input = child.stdin.take().unwrap();
-        input.write_all(edn(found).as_bytes()).unwrap();
+        input.write_all(edn(read_value).as_bytes()).unwrap();
         // Keep stdin open if a violation is expected, so that `judge` must exit before EOF.
         let open = (code == 1).then_some(input);
-        assert_eq!(ended(child).status.code(), Some(code));
+        assert_eq!(wait_for_exit(child).status.code(), Some(code));
         drop(open);
     }
 }

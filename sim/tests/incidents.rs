@@ -4,26 +4,26 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::program::{command, json, json_lines, refused, root, run, scratch, wavetank};
+use crate::program::{assert_exits_with, command, json, json_lines, root, run, scratch, wavetank};
 use crate::seeds;
 
 #[test]
 fn each_incident_has_a_source_and_a_fix() {
     let all = json("incidents");
-    let words = |field: &str| -> BTreeSet<String> {
+    let values_of = |field: &str| -> BTreeSet<String> {
         all.iter().map(|incident| incident[field].as_str().unwrap().to_string()).collect()
     };
     assert!(
-        words("source").len() >= 20
-            && words("source").iter().all(|url| url.starts_with("https://"))
+        values_of("source").len() >= 20
+            && values_of("source").iter().all(|url| url.starts_with("https://"))
     );
     let files = fs::read_dir(root().join("sim/scenarios/incidents")).unwrap();
     let stem = |name: String| name.strip_suffix(".toml").map(str::to_string);
     let files = files.filter_map(|file| stem(file.unwrap().file_name().into_string().unwrap()));
-    assert_eq!(files.collect::<BTreeSet<_>>(), &words("name") | &words("cure"));
+    assert_eq!(files.collect::<BTreeSet<_>>(), &values_of("name") | &values_of("cure"));
     let taken = |name: &String| root().join(format!("sim/scenarios/{name}.toml")).exists();
     assert!(
-        !words("name").iter().chain(&words("cure")).any(taken),
+        !values_of("name").iter().chain(&values_of("cure")).any(taken),
         "an incident and a scenario have the same name"
     );
 }
@@ -31,13 +31,23 @@ fn each_incident_has_a_source_and_a_fix() {
 #[test]
 fn installed_binary_lists_incidents_and_shows_one_with_its_fix() {
     let elsewhere = std::env::temp_dir();
-    let typed = |words: &[&str]| command(&elsewhere, words).output().unwrap();
-    assert_eq!(json_lines(&typed(&["incidents", "--format", "json"]).stdout), json("incidents"));
-    let output = typed(&["incidents", "hung_disk_stops_writes"]);
-    let page = String::from_utf8_lossy(&output.stdout);
+    let run_outside_repo = |args: &[&str]| command(&elsewhere, args).output().unwrap();
+    assert_eq!(
+        json_lines(&run_outside_repo(&["incidents", "--format", "json"]).stdout),
+        json("incidents")
+    );
+    let output = run_outside_repo(&["incidents", "hung_disk_stops_writes"]);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let parts = ["https://", "ours, cured", "we differ", "SHOWN"];
-    assert!(output.status.success() && parts.iter().all(|part| page.contains(part)), "{output:?}");
-    refused(&["incidents", "hung_disk_stop_writes"], 64, "did you mean `hung_disk_stops_writes`");
+    assert!(
+        output.status.success() && parts.iter().all(|part| stdout.contains(part)),
+        "{output:?}"
+    );
+    assert_exits_with(
+        &["incidents", "hung_disk_stop_writes"],
+        64,
+        "did you mean `hung_disk_stops_writes`",
+    );
 }
 
 #[test]
@@ -45,28 +55,36 @@ fn incidents_are_found_by_keywords_and_metrics() {
     let stops = json("incidents WRITES stopped, all nodes were up");
     assert!(
         stops.len() >= 2
-            && stops.iter().all(|one| one["symptom"] == "writes stop though nodes are up")
+            && stops
+                .iter()
+                .all(|incident| incident["symptom"] == "writes stop though nodes are up")
     );
     let dir = scratch("incidents_like");
-    let like = |text: String| {
+    let similar_to = |text: String| {
         fs::write(dir.join("night"), text).unwrap();
         json(&format!("incidents --like {}", dir.join("night").display()))
     };
-    let own = like(run("hung_disk_stops_writes").to_string());
-    assert!(
-        own.iter()
-            .any(|one| one["name"] == "hung_disk_stops_writes" && one["alike"] == one["symptoms"])
-    );
+    let own_matches = similar_to(run("hung_disk_stops_writes").to_string());
+    assert!(own_matches.iter().any(|incident| incident["name"] == "hung_disk_stops_writes"
+        && incident["alike"] == incident["symptoms"]));
     let lost =
-        like("\u{feff}violates = ['acked_never_lost']\r\nno_ack_max = '1ms'\r\n".to_string());
-    assert!(lost.iter().any(|one| one["symptom"] == "acknowledged writes are lost"));
-    assert!(lost.iter().all(|one| one["name"] != "hung_disk_stops_writes"));
-    let hung = like("no_ack_max = '40s'\nleader_changes = 0".to_string());
+        similar_to("\u{feff}violates = ['acked_never_lost']\r\nno_ack_max = '1ms'\r\n".to_string());
+    assert!(lost.iter().any(|incident| incident["symptom"] == "acknowledged writes are lost"));
+    assert!(lost.iter().all(|incident| incident["name"] != "hung_disk_stops_writes"));
+    let hung = similar_to("no_ack_max = '40s'\nleader_changes = 0".to_string());
     assert_eq!(hung[0]["name"], "hung_disk_stops_writes");
     fs::write(dir.join("night"), "no_ack_max = 40").unwrap();
-    refused(&["incidents", "--like", dir.join("night").to_str().unwrap()], 65, "with a unit");
+    assert_exits_with(
+        &["incidents", "--like", dir.join("night").to_str().unwrap()],
+        65,
+        "with a unit",
+    );
     fs::write(dir.join("night"), "no_ack_mx = '1s'").unwrap();
-    refused(&["incidents", "--like", dir.join("night").to_str().unwrap()], 65, "`no_ack_max`");
+    assert_exits_with(
+        &["incidents", "--like", dir.join("night").to_str().unwrap()],
+        65,
+        "`no_ack_max`",
+    );
 }
 
 /// `judge` reaches the same verdict from the saved history as the run's own check, with and without
@@ -77,11 +95,11 @@ fn saved_history_gets_the_same_verdict_as_its_run() {
     let mut verdicts = BTreeSet::new();
     let mut seeds: BTreeSet<u64> = (0..4).collect();
     seeds.insert(seeds::get("plant/stale_get/linearizable/judged"));
-    for (seed, plant) in seeds
+    for (seed, bug_flags) in seeds
         .into_iter()
         .flat_map(|seed| [(seed, ""), (seed, "--plant stale_get --mute read_fresh")])
     {
-        let line = format!("sim/tests/judged.toml --seed {seed} {plant}");
+        let line = format!("sim/tests/judged.toml --seed {seed} {bug_flags}");
         let outcome = run(&format!("{line} --keep-history {file}"));
         assert_eq!(outcome["digest"], run(&line)["digest"]);
         let violated = outcome["violations"][0]["check"] == "linearizable";

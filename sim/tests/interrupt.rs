@@ -26,7 +26,7 @@ fn sweep(out: &Path, seeds: &str) -> Command {
 }
 
 /// Parses a sweep's output into the per-seed results and the summary.
-fn read(output: &Output) -> (Vec<Value>, Value) {
+fn parse_output(output: &Output) -> (Vec<Value>, Value) {
     let mut lines = json_lines(&output.stdout);
     let mut last = lines.pop().unwrap_or_else(|| panic!("nothing was printed: {output:?}"));
     (lines, last["summary"].take())
@@ -36,18 +36,18 @@ fn seeds(lines: &[Value]) -> Vec<u64> {
     lines.iter().map(|line| line["seed"].as_u64().expect("a seed")).collect()
 }
 
-fn finished(out: &Path) -> usize {
+fn finished_count(out: &Path) -> usize {
     fs::read_to_string(out.join("results.jsonl")).map_or(0, |text| text.lines().count())
 }
 
 /// Starts a sweep that would take hours, and sends it `signal` once some seeds have finished.
-fn interrupted(out: &Path, signal: &str) -> Output {
+fn interrupt_sweep(out: &Path, signal: &str) -> Output {
     let mut sweep = sweep(out, "0..100000");
     let child =
         sweep.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the sweep starts");
-    let begun = Instant::now();
-    while finished(out) < 8 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "too few seeds finished within 60 s");
+    let started = Instant::now();
+    while finished_count(out) < 8 {
+        assert!(started.elapsed() < Duration::from_secs(60), "too few seeds finished within 60 s");
         sleep(Duration::from_millis(20));
     }
     let sent = Instant::now();
@@ -64,78 +64,85 @@ fn forge(out: &Path) -> u64 {
     let path = out.join("results.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     let (first, rest) = text.split_once('\n').expect("a line");
-    let open = first.rsplit_once(",\"sum\":\"").expect("a checksum").0;
-    let mut line: Value = serde_json::from_str(&format!("{open}}}")).unwrap();
+    let unclosed_json = first.rsplit_once(",\"sum\":\"").expect("a checksum").0;
+    let mut line: Value = serde_json::from_str(&format!("{unclosed_json}}}")).unwrap();
     line["polls"] = 1.into();
     let line = line.to_string();
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(line.as_bytes()));
-    let open = line.strip_suffix('}').unwrap();
+    let unclosed_json = line.strip_suffix('}').unwrap();
     let sum = &digest.hex()[..16];
-    fs::write(&path, format!("{open},\"sum\":\"{sum}\"}}\n{rest}")).unwrap();
+    fs::write(&path, format!("{unclosed_json},\"sum\":\"{sum}\"}}\n{rest}")).unwrap();
     serde_json::from_str::<Value>(&line).unwrap()["seed"].as_u64().unwrap()
 }
 
 #[test]
 fn interrupted_sweep_reports_finished_seeds_and_resumes() {
-    let broken_off = scratch("interrupt");
-    let whole = scratch("interrupt-whole");
-    let output = interrupted(&broken_off, "-INT");
+    let interrupted_dir = scratch("interrupt");
+    let reference_dir = scratch("interrupt-whole");
+    let output = interrupt_sweep(&interrupted_dir, "-INT");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    let (before, summary) = read(&output);
+    let (before, summary) = parse_output(&output);
     assert_eq!((&summary["exit"], &summary["seeds"]), (&130.into(), &before.len().into()));
     assert_eq!(summary["interrupted"], true);
-    assert!(before.len() >= 8 && before.len() == finished(&broken_off), "{}", before.len());
+    assert!(
+        before.len() >= 8 && before.len() == finished_count(&interrupted_dir),
+        "{}",
+        before.len()
+    );
     let range = format!("0..{}", seeds(&before).last().unwrap() + 4);
 
-    let output = sweep(&broken_off, &range).output().unwrap();
+    let output = sweep(&interrupted_dir, &range).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains(&format!("{} of ", before.len())) && told.contains("already"), "{told}");
-    let (after, summary) = read(&output);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        stderr.contains(&format!("{} of ", before.len())) && stderr.contains("already"),
+        "{stderr}"
+    );
+    let (after, summary) = parse_output(&output);
     assert_eq!(summary["interrupted"], false);
     assert!(before.iter().all(|line| after.contains(line)));
 
-    let output = sweep(&whole, &range).output().unwrap();
-    let (uninterrupted, _) = read(&output);
+    let output = sweep(&reference_dir, &range).output().unwrap();
+    let (uninterrupted, _) = parse_output(&output);
     assert_eq!(after, uninterrupted);
     let bytes = |out: &Path| fs::read(out.join("results.jsonl")).unwrap();
     assert!(
-        bytes(&broken_off) == bytes(&whole),
+        bytes(&interrupted_dir) == bytes(&reference_dir),
         "the resumed and uninterrupted sweeps stored different results"
     );
 
-    let forged = forge(&broken_off);
-    let output = sweep(&broken_off, &range).output().unwrap();
-    let (last, _) = read(&output);
-    let strange: Vec<u64> =
+    let forged = forge(&interrupted_dir);
+    let output = sweep(&interrupted_dir, &range).output().unwrap();
+    let (last, _) = parse_output(&output);
+    let still_forged: Vec<u64> =
         seeds(&last.into_iter().filter(|l| l["polls"] == 1).collect::<Vec<_>>());
-    assert_eq!(strange, [forged], "a finished seed was run again");
+    assert_eq!(still_forged, [forged], "a finished seed was run again");
 }
 
 #[test]
 fn sigterm_interrupts_a_sweep() {
     let out = scratch("interrupt-term");
-    let output = interrupted(&out, "-TERM");
+    let output = interrupt_sweep(&out, "-TERM");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    assert_eq!(read(&output).0.len(), finished(&out));
+    assert_eq!(parse_output(&output).0.len(), finished_count(&out));
 }
 
 #[test]
 fn sweep_that_exceeds_its_time_budget_fails() {
-    let cut = |folder: &str, more: &[&str]| {
-        let mut command = sweep(&scratch(folder), "0..100000");
+    let run_with_budget = |dir: &str, more: &[&str]| {
+        let mut command = sweep(&scratch(dir), "0..100000");
         command.args(["--ci", "--set", "ci.seconds=1"]).args(more).output().unwrap()
     };
-    let output = cut("interrupt-time", &[]);
+    let output = run_with_budget("interrupt-time", &[]);
     assert_eq!(output.status.code(), Some(8), "{output:?}");
-    let (lines, summary) = read(&output);
+    let (lines, summary) = parse_output(&output);
     assert_eq!((&summary["exit"], &summary["seeds"]), (&8.into(), &lines.len().into()));
     assert_eq!((&summary["cut_short"], &summary["interrupted"]), (&true.into(), &false.into()));
 
     // The scenario's own `ci.seeds` have finished, so missing the rest of the requested range is
     // not a failure.
-    let summary = read(&cut("interrupt-enough", &["--set", "ci.seeds=1"])).1;
+    let summary = parse_output(&run_with_budget("interrupt-enough", &["--set", "ci.seeds=1"])).1;
     assert_eq!(summary["cut_short"], true);
     assert!(summary["exit"] != 8, "{summary}");
 }
@@ -172,8 +179,8 @@ fn closed_stdout_pipe_is_not_an_error() {
         drop(reader);
         let arguments: Vec<&str> = line.split_whitespace().collect();
         let output = command(root(), &arguments).stdout(writer).output().expect("the program runs");
-        let says = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(0), "{line}: {says}");
-        assert!(!says.contains("error"), "{line}: {says}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(0), "{line}: {stderr}");
+        assert!(!stderr.contains("error"), "{line}: {stderr}");
     }
 }

@@ -64,14 +64,18 @@ fn each_saved_plan_has_its_expected_outcome() {
     assert!(!scenarios.is_empty());
     for scenario in &scenarios {
         if update::enabled() {
-            for kept in replay(scenario, "--keep").iter().filter(|kept| kept["status"] == "missed")
+            for saved in
+                replay(scenario, "--keep").iter().filter(|saved| saved["status"] == "missed")
             {
-                replace(scenario, kept["plan"].as_str().expect("a path"), &kept["check"]);
+                replace(scenario, saved["plan"].as_str().expect("a path"), &saved["check"]);
             }
         }
-        for kept in replay(scenario, "") {
-            let advice = if kept["status"] == "missed" { update::HINT } else { "" };
-            assert!(kept["status"] == "caught" || kept["status"] == "passes", "{kept}\n{advice}");
+        for saved in replay(scenario, "") {
+            let advice = if saved["status"] == "missed" { update::HINT } else { "" };
+            assert!(
+                saved["status"] == "caught" || saved["status"] == "passes",
+                "{saved}\n{advice}"
+            );
         }
     }
 }

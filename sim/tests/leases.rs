@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Chunks, Event, Facts, Host, Members};
+use host::{Chunks, DigestWriter, Event, Host, Members};
 use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckWord, Claim, Registry, node};
+use kernel::registry::{CheckDefinition, Claim, Registry, node};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use raft_driver::event::RaftEvent;
@@ -26,10 +26,10 @@ use crate::bystander;
 const GROUP: u32 = 1;
 const SEEDS: u64 = 6;
 /// A leader's steps between two leadership transfers, and (below) its steps until it stops.
-const TURNS: u64 = 60;
-const LAST: u64 = 200;
+const STEPS_PER_TRANSFER: u64 = 60;
+const STEPS_UNTIL_STOP: u64 = 200;
 /// The number of proposals made just before a stop.
-const AT_ONCE: u64 = 5;
+const FINAL_PROPOSALS: u64 = 5;
 
 /// The event that a node emits after a graceful stop.
 #[derive(Debug)]
@@ -46,17 +46,17 @@ impl Event for Stopped {
         "stopped"
     }
     fn text(&self) -> String {
-        format!("stopped, {} of {AT_ONCE} proposals succeeded", self.ok)
+        format!("stopped, {} of {FINAL_PROPOSALS} proposals succeeded", self.ok)
     }
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         facts.num(self.ok);
     }
 }
 
 /// A state machine that counts its entries.
-struct Count(u64);
+struct EntryCounter(u64);
 
-impl StateMachine for Count {
+impl StateMachine for EntryCounter {
     fn apply(&mut self, _: u64, _: u64, _: &Bytes, _: &Bytes) -> Bytes {
         self.0 += 1;
         Bytes::new()
@@ -79,28 +79,28 @@ impl StateMachine for Count {
     }
 }
 
-async fn leases(host: Host, config: Config, members: Members) -> io::Result<()> {
+async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()> {
     loop {
-        let machine = |_| -> Box<dyn StateMachine> { Box::new(Count(0)) };
+        let machine = |_| -> Box<dyn StateMachine> { Box::new(EntryCounter(0)) };
         let raft = raft_driver::start(&host, &config, &members, &[GROUP], machine).await?;
-        let load = load(host.clone(), raft.clone(), members.clone());
+        let load = generate_load(host.clone(), raft.clone(), members.clone());
         let load = host.thread("load").spawn("load", load);
         raft.ended().await?;
         load.join().await;
     }
 }
 
-async fn load(host: Host, raft: Raft, members: Members) {
+async fn generate_load(host: Host, raft: Raft, members: Members) {
     let propose = || raft.propose(GROUP, b"", Bytes::from_static(&[7; 400]));
-    let mut turn = 0;
-    while turn < LAST {
+    let mut step = 0;
+    while step < STEPS_UNTIL_STOP {
         host.clock().sleep(Duration::from_millis(4)).await;
         if raft.leader(GROUP) != members.me {
             continue;
         }
-        turn += 1;
+        step += 1;
         drop(raft.read(GROUP));
-        if turn % TURNS == 0 {
+        if step % STEPS_PER_TRANSFER == 0 {
             // No proposal is in flight, so `TimeoutNow` is sent immediately, before the partition.
             let to = members.me % members.all.len() as u64 + 1;
             drop(raft.transfer(GROUP, to));
@@ -108,10 +108,10 @@ async fn load(host: Host, raft: Raft, members: Members) {
             drop(propose());
         }
     }
-    let last: Vec<_> = (0..AT_ONCE).map(|_| propose()).collect();
+    let pending: Vec<_> = (0..FINAL_PROPOSALS).map(|_| propose()).collect();
     raft.stop().await.expect("the disk has not failed");
     let mut ok = 0;
-    for outcome in last {
+    for outcome in pending {
         ok += u64::from(outcome.await.is_ok());
     }
     host.emit(Stopped { ok });
@@ -119,31 +119,33 @@ async fn load(host: Host, raft: Raft, members: Members) {
 
 /// Checks that no lease read is served in a term after a leader is elected in a later term.
 #[derive(Default)]
-struct Exclusive {
-    elected: u64,
+struct ExclusiveLeaseCheck {
+    latest_leader_term: u64,
     transfers: u64,
     reads: u64,
     stops: u64,
-    ok: u64,
+    ok_at_stop: u64,
 }
 
-impl Check for Exclusive {
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        if let Some(Stopped { ok }) = fact.get() {
+impl Check for ExclusiveLeaseCheck {
+    fn observe(&mut self, event: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(Stopped { ok }) = event.get() {
             self.stops += 1;
-            self.ok += ok;
+            self.ok_at_stop += ok;
         }
-        match fact.get() {
-            Some(RaftEvent::Leader { term, .. }) => self.elected = self.elected.max(*term),
+        match event.get() {
+            Some(RaftEvent::Leader { term, .. }) => {
+                self.latest_leader_term = self.latest_leader_term.max(*term)
+            }
             Some(RaftEvent::TransferStarted { .. }) => self.transfers += 1,
             Some(RaftEvent::LeaseRead { term, reads, .. }) => {
                 self.reads += reads;
-                if *term < self.elected {
+                if *term < self.latest_leader_term {
                     let text = format!(
                         "lease read in term {term}, but term {} already has a leader",
-                        self.elected
+                        self.latest_leader_term
                     );
-                    return Err(Finding::at(fact.host, text));
+                    return Err(Finding::at(event.host, text));
                 }
             }
             _ => {}
@@ -157,17 +159,17 @@ impl Check for Exclusive {
             count("transfers", self.transfers),
             count("lease_reads", self.reads),
             count("stops", self.stops),
-            count("ok_at_stop", self.ok),
+            count("ok_at_stop", self.ok_at_stop),
         ]
     }
 }
 
 fn registry() -> Registry {
-    let exclusive = CheckWord {
+    let exclusive = CheckDefinition {
         word: "exclusive",
         about: "Lease reads happen before the next leader is elected.",
         claim: Claim::Always,
-        make: |_| Ok(Box::new(Exclusive::default())),
+        make: |_| Ok(Box::new(ExclusiveLeaseCheck::default())),
     };
     let mut checks = checks::words();
     checks.push(exclusive);
@@ -178,9 +180,9 @@ fn registry() -> Registry {
             raft_driver::PLANTS,
             store::EVENTS,
             Config::validate,
-            leases,
+            run_node,
         )],
-        workloads: vec![bystander::word()],
+        workloads: vec![bystander::registry_entry()],
         faults: faults::words(),
         checks,
         ..Registry::default()
@@ -214,16 +216,16 @@ fn leases_are_mutually_exclusive() {
 #[test]
 fn graceful_stop_without_faults_loses_no_proposals() {
     let registry = leak(registry());
-    let calm = [("fault.0.chance", "0%"), ("fault.1.chance", "0%")];
-    let scenario = scenario(registry, &calm);
+    let no_faults = [("fault.0.chance", "0%"), ("fault.1.chance", "0%")];
+    let scenario = scenario(registry, &no_faults);
     let mut stops = 0;
     for seed in 0..SEEDS {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        let here = count(&outcome, "stops");
+        let seed_stops = count(&outcome, "stops");
         let ok = count(&outcome, "ok_at_stop");
-        assert_eq!(ok, here * AT_ONCE, "seed {seed}, {here} stops");
-        stops += here;
+        assert_eq!(ok, seed_stops * FINAL_PROPOSALS, "seed {seed}, {seed_stops} stops");
+        stops += seed_stops;
     }
     assert!(stops >= SEEDS, "{stops} stops");
 }

@@ -27,7 +27,7 @@ fn config(test: &str, seeds: u64) -> SweepConfig {
 fn threads_and_worker_processes_store_the_same_results() {
     let result = Sweep::new(&session(), config("threads", 40)).unwrap().run().unwrap();
     assert_eq!((result.exit_code(), result.tally.passed()), (exit::OK, 40));
-    assert!(result.tally.again > 0, "some seeds should run twice");
+    assert!(result.tally.reruns > 0, "some seeds should run twice");
     let out = program::scratch("library_processes");
     program::json(&format!("sweep {SCENARIO} --seeds 0..40 --out {}", out.display()));
     let read = |path| std::fs::read_to_string(path).unwrap();
@@ -44,14 +44,17 @@ fn stopped_sweep_does_not_pass_and_can_be_resumed() {
     let flag = stop.clone();
     let observer = move |_: Event<'_>| flag.store(true, Ordering::SeqCst);
     open.run(&|| stop.load(Ordering::SeqCst), observer).unwrap();
-    for claimed in [None, Some(exit::OK)] {
-        let stopped = handle.finish(claimed);
+    for requested_code in [None, Some(exit::OK)] {
+        let stopped = handle.finish(requested_code);
         assert!(stopped.tally.passed() > 0);
-        assert_eq!((stopped.exit_code(), stopped.tally.upper_bound()), (exit::INTERRUPTED, None));
+        assert_eq!(
+            (stopped.exit_code(), stopped.tally.failure_rate_bound()),
+            (exit::INTERRUPTED, None)
+        );
     }
     drop(handle);
-    let whole = sweep.run().unwrap();
-    assert_eq!((whole.exit_code(), whole.tally.seeds), (exit::OK, 100));
+    let completed = sweep.run().unwrap();
+    assert_eq!((completed.exit_code(), completed.tally.seeds), (exit::OK, 100));
 }
 
 /// If the workers kept running after the panic, this test would take days.
@@ -66,14 +69,14 @@ fn observer_panic_ends_the_sweep() {
 #[test]
 fn invalid_settings_are_rejected() {
     let session = session();
-    let refusal = |change: fn(&mut SweepConfig)| {
+    let error_for = |change: fn(&mut SweepConfig)| {
         let mut config = config("refused", 1);
         change(&mut config);
         Sweep::new(&session, config).err().expect("the configuration is rejected").text
     };
-    assert!(refusal(|config| config.shard.number = 0).contains("not a shard"));
-    assert!(refusal(|config| config.seeds = Some(5..5)).contains("holds no seed"));
-    let timeout = refusal(|config| config.workers.seed_timeout = Some(Default::default()));
+    assert!(error_for(|config| config.shard.number = 0).contains("not a shard"));
+    assert!(error_for(|config| config.seeds = Some(5..5)).contains("holds no seed"));
+    let timeout = error_for(|config| config.workers.seed_timeout = Some(Default::default()));
     assert!(timeout.contains("Isolation::Processes"), "{timeout}");
 }
 

@@ -26,7 +26,7 @@ tokio = { version = "1", default-features = false, features = ["rt", "sync", "ti
 "#;
 
 /// Lines of code, each with the banned item that it uses.
-const CRIMES: [(&str, &str); 21] = [
+const BANNED_USES: [(&str, &str); 21] = [
     ("let _ = std::time::Instant::now();", "std::time::Instant::now"),
     ("let _ = std::time::SystemTime::now();", "std::time::SystemTime::now"),
     ("std::thread::sleep(std::time::Duration::ZERO);", "std::thread::sleep"),
@@ -53,11 +53,11 @@ const CRIMES: [(&str, &str); 21] = [
 
 #[test]
 fn every_banned_use_is_flagged_with_an_alternative() {
-    let contract = fs::read_to_string(root().join("nodes/clippy.toml")).unwrap();
+    let rules = fs::read_to_string(root().join("nodes/clippy.toml")).unwrap();
     let dir = scratch("lint");
     fs::write(dir.join("Cargo.toml"), MANIFEST).unwrap();
     fs::copy(root().join("Cargo.lock"), dir.join("Cargo.lock")).unwrap();
-    let body: String = CRIMES.iter().map(|(line, _)| format!("{line}\n")).collect();
+    let body: String = BANNED_USES.iter().map(|(line, _)| format!("{line}\n")).collect();
     fs::write(dir.join("lib.rs"), format!("\n#[rustfmt::skip] pub fn all() {{\n{body}}}\n"))
         .unwrap();
     let output = Command::new("cargo")
@@ -69,16 +69,20 @@ fn every_banned_use_is_flagged_with_an_alternative() {
         .expect("cargo clippy runs");
     let messages = json_lines(&output.stdout);
     assert!(!messages.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-    for (i, (line, banned)) in CRIMES.iter().enumerate() {
+    for (i, (line, banned)) in BANNED_USES.iter().enumerate() {
         let entry = format!("path = \"{banned}\", reason = \"");
-        let rest =
-            contract.split_once(&entry).unwrap_or_else(|| panic!("{banned} is not banned")).1;
+        let rest = rules.split_once(&entry).unwrap_or_else(|| panic!("{banned} is not banned")).1;
         let reason = rest.split('"').next().unwrap();
-        let here = |m: &&Value| m["message"]["spans"][0]["line_start"] == (i as u64 + 3);
-        let texts = messages.iter().filter(here).map(|m| m["message"]["rendered"].as_str());
+        let is_on_line = |m: &&Value| m["message"]["spans"][0]["line_start"] == (i as u64 + 3);
+        let texts = messages.iter().filter(is_on_line).map(|m| m["message"]["rendered"].as_str());
         let texts: Vec<&str> = texts.map(Option::unwrap_or_default).collect();
-        let told = texts.iter().any(|t| t.contains(&format!("`{banned}`")) && t.contains(reason));
-        assert!(told, "{line} is not flagged for `{banned}`; clippy reported:\n{}", texts.concat());
+        let is_flagged =
+            texts.iter().any(|t| t.contains(&format!("`{banned}`")) && t.contains(reason));
+        assert!(
+            is_flagged,
+            "{line} is not flagged for `{banned}`; clippy reported:\n{}",
+            texts.concat()
+        );
     }
 }
 
@@ -98,8 +102,8 @@ fn no_node_overrides_the_determinism_rules() {
 
 #[test]
 fn workloads_use_the_same_determinism_rules() {
-    let contract = |folder| fs::canonicalize(root().join(folder).join("clippy.toml")).unwrap();
-    assert_eq!(contract("workloads"), contract("nodes"));
+    let rules_path = |dir| fs::canonicalize(root().join(dir).join("clippy.toml")).unwrap();
+    assert_eq!(rules_path("workloads"), rules_path("nodes"));
     assert!(
         !root().join("workloads/.clippy.toml").exists(),
         "workloads/.clippy.toml would override workloads/clippy.toml"

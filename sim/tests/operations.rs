@@ -6,7 +6,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{refused, run, scratch, wavetank};
+use crate::program::{assert_exits_with, run, scratch, wavetank};
 
 /// Writes a scenario with three stores and a write workload, and returns its path. `config` is
 /// added to `[cluster.config]`, and `rest` follows the workload.
@@ -27,36 +27,39 @@ fn trace(path: &str) -> String {
     String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn measure(run: &Value, name: &str) -> f64 {
+fn metric(run: &Value, name: &str) -> f64 {
     run["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name} in {run}"))
 }
 
 /// Asserts that saving and replaying the scenario's plan gives the same run.
-fn replays(path: &str) {
-    let kept = run(&format!("{path} --keep-plan {path}.plan.toml"));
-    assert_eq!(run(&format!("{path} --plan {path}.plan.toml"))["digest"], kept["digest"]);
+fn assert_plan_replays(path: &str) {
+    let original = run(&format!("{path} --keep-plan {path}.plan.toml"));
+    assert_eq!(run(&format!("{path} --plan {path}.plan.toml"))["digest"], original["digest"]);
 }
 
 #[test]
 fn partition_affects_only_the_named_links() {
-    let cuts = |name, between: &str| {
+    let partitioned_links = |name, between: &str| {
         let fault =
             format!("[[fault]]\nkind = 'network_partition'\nwhen = '1s'\nbetween = {between}");
         let path = scenario(name, "", &fault);
-        replays(&path);
-        let full = trace(&path);
-        let cut = |a, b| full.contains(&format!("n{a} no longer reaches n{b}"));
-        [cut(1, 2), cut(1, 3), cut(3, 1), cut(2, 3)]
+        assert_plan_replays(&path);
+        let full_trace = trace(&path);
+        let is_partitioned = |a, b| full_trace.contains(&format!("n{a} no longer reaches n{b}"));
+        [is_partitioned(1, 2), is_partitioned(1, 3), is_partitioned(3, 1), is_partitioned(2, 3)]
     };
-    assert_eq!(cuts("link", "['n1', 'n3']"), [false, true, true, false]);
-    assert_eq!(cuts("groups", "[['n1', 'n2'], ['n3']]"), [false, true, true, true]);
-    assert_eq!(cuts("one_way", "['n3', 'n1']\ndirection = 'out'"), [false, false, true, false]);
-    assert_ne!(cuts("roles", "['leader', 'follower']"), [false; 4]);
+    assert_eq!(partitioned_links("link", "['n1', 'n3']"), [false, true, true, false]);
+    assert_eq!(partitioned_links("groups", "[['n1', 'n2'], ['n3']]"), [false, true, true, true]);
+    assert_eq!(
+        partitioned_links("one_way", "['n3', 'n1']\ndirection = 'out'"),
+        [false, false, true, false]
+    );
+    assert_ne!(partitioned_links("roles", "['leader', 'follower']"), [false; 4]);
 }
 
 #[test]
 fn invalid_scenarios_are_rejected_before_the_run() {
-    for (lines, why) in [
+    for (lines, expected) in [
         ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1', 'n4']", "a host n1 to n3"),
         ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1']", "two sides"),
         ("[[fault]]\nkind = 'link_slow'\nbetween = [['n1'], ['n2', 'n1']]", "`n1` stands twice"),
@@ -68,20 +71,21 @@ fn invalid_scenarios_are_rejected_before_the_run() {
         ("[[workload]]\nkind = 'operate'\nact = 'replace'", "needs `by`"),
         ("before = 'on'", "all loads come before"),
     ] {
-        refused(&["show", &scenario("refused", "", lines)], 65, why);
+        assert_exits_with(&["show", &scenario("refused", "", lines)], 65, expected);
     }
-    let bare = scenario("refused", "", "[[fault]]\nkind = 'crash'\nwhen = 'write_p99 > 100'");
-    refused(&["run", &bare], 65, "`100` is no value in ms");
+    let without_unit =
+        scenario("refused", "", "[[fault]]\nkind = 'crash'\nwhen = 'write_p99 > 100'");
+    assert_exits_with(&["run", &without_unit], 65, "`100` is no value in ms");
 }
 
 #[test]
 fn metric_trigger_fires_only_once_its_condition_holds() {
     let crash = "[[fault]]\nkind = 'crash'\nwhen = 'write_max > 300ms'\nlasts = '100ms'\n";
-    let calm = run(&scenario("calm", "", crash));
-    assert_eq!(calm["idle"][0]["text"], "write_max > 300ms never held");
+    let without_stall = run(&scenario("calm", "", crash));
+    assert_eq!(without_stall["idle"][0]["text"], "write_max > 300ms never held");
     let stall = "[[fault]]\nkind = 'disk_stall'\non = 'each'\nwhen = '2s'\nlasts = '400ms'";
     let path = scenario("slow", "", &format!("{crash}{stall}"));
-    replays(&path);
+    assert_plan_replays(&path);
     let plan = fs::read_to_string(format!("{path}.plan.toml")).unwrap();
     let stall = plan.find("disk_stall").unwrap();
     let crash = plan.find("\"crash\"").expect("the crash fired");
@@ -96,15 +100,15 @@ fn partition_that_lasts_into_a_branch_heals_the_same_links() {
             scenario(kind, "", &format!("[[fault]]\nkind = '{kind}'\nwhen = '1s'\nlasts = '1s'"));
         for number in 1..=4 {
             let branch = format!("2500ms:{number}");
-            let words = ["run", &path, "--branch", &branch, "--trace", "full", "--set", "hosts=5"];
-            let page = String::from_utf8(wavetank(&words).stdout).unwrap();
+            let args = ["run", &path, "--branch", &branch, "--trace", "full", "--set", "hosts=5"];
+            let stdout = String::from_utf8(wavetank(&args).stdout).unwrap();
             // Skip the timeline, which repeats some lines of the trace.
-            let whole = &page[page.find("digest").unwrap()..];
-            let cut = whole.matches("no longer reaches").count();
-            let healed = whole.matches(" reaches n").count();
+            let full_trace = &stdout[stdout.find("digest").unwrap()..];
+            let partitioned = full_trace.matches("no longer reaches").count();
+            let reach_lines = full_trace.matches(" reaches n").count();
             assert!(
-                cut > 0 && healed == 2 * cut,
-                "{kind}: {cut} of {healed} reachability lines are partitions"
+                partitioned > 0 && reach_lines == 2 * partitioned,
+                "{kind}: {partitioned} of {reach_lines} reachability lines are partitions"
             );
         }
     }
@@ -115,7 +119,7 @@ fn upgrade_restarts_each_host_in_turn_with_new_settings() {
     let upgrade = |name, set: &str| {
         let fault = format!("[[fault]]\nkind = 'upgrade'\nevery = '1s'\ndown = '100ms'\n{set}");
         let path = scenario(name, "", &fault);
-        replays(&path);
+        assert_plan_replays(&path);
         trace(&path)
     };
     let full = upgrade("upgrade", "set = 'snapshot_every=20 election_timeout=200ms..400ms'");
@@ -129,43 +133,43 @@ fn upgrade_restarts_each_host_in_turn_with_new_settings() {
 
 #[test]
 fn operator_replaces_a_member_and_transfers_leadership_to_it() {
-    let acts = "[[workload]]\nkind = 'operate'\nat = '1s'\nact = 'replace'\nmember = 'n1'\nby = 'n3'\n\
+    let actions = "[[workload]]\nkind = 'operate'\nat = '1s'\nact = 'replace'\nmember = 'n1'\nby = 'n3'\n\
                 [[workload]]\nkind = 'operate'\nat = '3s'\nmember = 'n3'";
-    let path = scenario("operate", "voters = 2", acts);
+    let path = scenario("operate", "voters = 2", actions);
     let full = trace(&path);
     assert!(full.contains("n3 leader . . L") && full.contains(": n2 n3 ."), "{}", &full[..2000]);
     assert!(full.contains("operator: replace n1 by n3") && full.contains("operator: transfer n3"));
     let swapped = run(&format!("{path} --set workload.1.member=n3 workload.1.by=n1"));
-    assert!(measure(&swapped, "failures") >= 1.0, "{swapped}");
+    assert!(metric(&swapped, "failures") >= 1.0, "{swapped}");
     let outcome = run(&path);
-    assert_eq!(measure(&outcome, "failures") + measure(&outcome, "unknowns"), 0.0);
+    assert_eq!(metric(&outcome, "failures") + metric(&outcome, "unknowns"), 0.0);
 }
 
 #[test]
 fn run_can_start_with_preloaded_keys() {
-    let of = |name, keys: u64| {
+    let run_with_keys = |name, keys: u64| {
         let config =
             format!("snapshot_every = 100\nstarts_with = {keys}\nstarts_with_value = '10KB'");
         run(&scenario(name, &config, ""))
     };
-    let empty = of("empty", 0);
-    let full = of("full", 2000);
+    let empty = run_with_keys("empty", 0);
+    let full = run_with_keys("full", 2000);
     assert_eq!(full["verdict"], "pass");
     assert!(
-        measure(&full, "wal_bytes_max") < 2e6,
+        metric(&full, "wal_bytes_max") < 2e6,
         "the 20 MB of preloaded data should bypass the log: {full}"
     );
-    assert!(measure(&full, "snapshot_max") > 5.0 * measure(&empty, "snapshot_max"), "{full}");
+    assert!(metric(&full, "snapshot_max") > 5.0 * metric(&empty, "snapshot_max"), "{full}");
 }
 
 #[test]
 fn warm_up_workload_fills_the_log_and_is_not_measured() {
-    let before = "[[workload]]\nkind = 'kv_write'\ncount = 1000\nvalue = '2KB'\nbefore = 'on'";
+    let warm_up = "[[workload]]\nkind = 'kv_write'\ncount = 1000\nvalue = '2KB'\nbefore = 'on'";
     let plain = run(&scenario("plain", "", ""));
-    let long = run(&scenario("before", "", before));
-    assert_eq!(long["verdict"], "pass");
-    assert!((measure(&long, "acks") - measure(&plain, "acks")).abs() < 20.0, "{long}");
-    assert!(measure(&long, "wal_bytes_max") > measure(&plain, "wal_bytes_max") + 2e6, "{long}");
+    let warmed = run(&scenario("before", "", warm_up));
+    assert_eq!(warmed["verdict"], "pass");
+    assert!((metric(&warmed, "acks") - metric(&plain, "acks")).abs() < 20.0, "{warmed}");
+    assert!(metric(&warmed, "wal_bytes_max") > metric(&plain, "wal_bytes_max") + 2e6, "{warmed}");
 }
 
 /// While a leader cannot commit, for whatever reason, it accumulates requests that clients have

@@ -21,7 +21,7 @@ fn wavetank(dir: &Path, line: &str) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-fn parsed(stdout: &str) -> Value {
+fn last_json(stdout: &str) -> Value {
     serde_json::from_str(stdout.lines().last().unwrap()).unwrap()
 }
 
@@ -35,8 +35,8 @@ fn plan_replays_with_its_injected_bugs_and_settings() {
 
     let replay = "run sim/tests/mixed.toml --plan @/p.toml --format json";
     let (code, again, stderr) = wavetank(&dir, replay);
-    let first = parsed(&first);
-    let again = parsed(&again);
+    let first = last_json(&first);
+    let again = last_json(&again);
     assert_eq!(
         (code, &again["violations"], &again["origin"]),
         (1, &first["violations"], &first["origin"])
@@ -58,7 +58,7 @@ fn failure_records_its_origin_in_every_format() {
     let files = "--junit @/j.xml --markdown @/m.md --failed-seeds @/seeds --out @/out";
     let (_, lines, _) =
         wavetank(&dir, &format!("sweep {BUGGY} --seeds 0..2 {files} --format json"));
-    let origin = &parsed(&lines)["summary"]["origin"];
+    let origin = &last_json(&lines)["summary"]["origin"];
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let run = wavetank(&dir, &format!("run {BUGGY}")).1;
     let sweep = wavetank(&dir, &format!("sweep {BUGGY} --seeds 0..2")).1;
@@ -97,7 +97,7 @@ fn failure_from_another_build_does_not_pass_silently() {
     }
     let merge =
         "merge sim/tests/released/sweep --out @/merged --failed-seeds @/seeds --format json";
-    let summary = parsed(&wavetank(&dir, merge).1);
+    let summary = last_json(&wavetank(&dir, merge).1);
     let envelope =
         fs::read_to_string(root().join("sim/tests/released/sweep/envelope.json")).unwrap();
     let build = summary["summary"]["origin"]["build"].as_str().unwrap();
@@ -119,18 +119,18 @@ fn failure_from_another_build_does_not_pass_silently() {
 fn torn_recovery_plan_fails_only_with_the_old_recovery_in_some_seed() {
     let dir = scratch("origins_torn");
     let plan = |seed: u64| format!("faults/plans/swarm_busy-kernel-{seed}.toml");
-    let tears = |options: &str| {
+    let causes_torn_write = |options: &str| {
         let line = format!("run swarm_busy {options} --plant recovery_rewrites_tail --no-cure");
-        let (code, page, _) = wavetank(&dir, &line);
-        code == 3 && page.contains("is damaged at byte 0")
+        let (code, stdout, _) = wavetank(&dir, &line);
+        code == 3 && stdout.contains("is damaged at byte 0")
     };
     let old = seeds::get("torn_recovery");
-    let old_tears = tears(&format!("--plan {}", plan(old)));
+    let old_plan_fails = causes_torn_write(&format!("--plan {}", plan(old)));
     let seed = seeds::find("torn_recovery", 0..1000, |seed| {
         if seed == old {
-            old_tears
+            old_plan_fails
         } else {
-            tears(&format!("--seed {seed} --keep-plan @/new.toml"))
+            causes_torn_write(&format!("--seed {seed} --keep-plan @/new.toml"))
         }
     });
     if seed != old {

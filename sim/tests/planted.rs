@@ -25,7 +25,7 @@ use serde_json::Value;
 use crate::{program, seeds, update};
 
 /// The number of seeds in each step of a search.
-const AT_ONCE: u64 = 4;
+const SEEDS_PER_STEP: u64 = 4;
 /// A search gives up after `limit` times this many seeds.
 const ROUNDS: u64 = 5;
 /// The check name under which a stopped node is reported.
@@ -48,28 +48,36 @@ pub const DIVERGED: &[&str] = &[
 /// A test case: an injected bug, the check that must catch it, the scenario to run, and the
 /// required rate (one seed in `limit`).
 #[derive(Clone, Copy)]
-pub struct Plant {
-    pub word: &'static str,
+pub struct BugCase {
+    pub name: &'static str,
     pub check: &'static str,
-    then: &'static [&'static str],
-    first: &'static [&'static str],
-    stops_a_node: bool,
+    consequences: &'static [&'static str],
+    earlier_checks: &'static [&'static str],
+    can_stop_node: bool,
     pub scenario: &'static str,
     limit: u64,
 }
 
 /// Creates a test case for an injected bug that fails `check` and no other check.
-pub const fn plant(
-    word: &'static str,
+pub const fn bug(
+    name: &'static str,
     check: &'static str,
     scenario: &'static str,
     limit: u64,
-) -> Plant {
-    Plant { word, check, then: &[], first: &[], stops_a_node: false, scenario, limit }
+) -> BugCase {
+    BugCase {
+        name,
+        check,
+        consequences: &[],
+        earlier_checks: &[],
+        can_stop_node: false,
+        scenario,
+        limit,
+    }
 }
 
 /// Runs a sweep and returns the failed checks of each failing seed.
-pub fn tripped_by_seed(test: &str, line: &str) -> BTreeMap<u64, BTreeSet<String>> {
+pub fn failed_checks_by_seed(test: &str, line: &str) -> BTreeMap<u64, BTreeSet<String>> {
     let out = program::scratch(&format!("plants_{test}"));
     let runs = program::json(&format!("sweep {line} --out {}", out.display()));
     failures(runs)
@@ -92,28 +100,28 @@ fn run_each(line: &str, seeds: impl IntoIterator<Item = u64>) -> BTreeMap<u64, B
 }
 
 /// Runs a sweep and returns all checks that failed in any seed.
-pub fn tripped(test: &str, line: &str) -> BTreeSet<String> {
-    tripped_by_seed(test, line).into_values().flatten().collect()
+pub fn failed_checks(test: &str, line: &str) -> BTreeSet<String> {
+    failed_checks_by_seed(test, line).into_values().flatten().collect()
 }
 
 pub fn only(check: &str) -> BTreeSet<String> {
     BTreeSet::from([check.to_string()])
 }
 
-impl Plant {
+impl BugCase {
     /// Allows the bug to fail the checks in `consequences` as well.
-    pub const fn then(self, then: &'static [&'static str]) -> Plant {
-        Plant { then, ..self }
+    pub const fn may_also_fail(self, consequences: &'static [&'static str]) -> BugCase {
+        BugCase { consequences, ..self }
     }
 
     /// Declares checks that detect the bug earlier than its own check does.
-    pub const fn first_seen_by(self, first: &'static [&'static str]) -> Plant {
-        Plant { first, ..self }
+    pub const fn detected_earlier_by(self, earlier_checks: &'static [&'static str]) -> BugCase {
+        BugCase { earlier_checks, ..self }
     }
 
     /// Allows the bug to stop a node.
-    pub const fn stops_a_node(self) -> Plant {
-        Plant { stops_a_node: true, ..self }
+    pub const fn may_stop_node(self) -> BugCase {
+        BugCase { can_stop_node: true, ..self }
     }
 
     /// Runs `seeds` with the `muted` checks, and returns the failed checks by seed. Ignores a
@@ -124,39 +132,39 @@ impl Plant {
         muted: &BTreeSet<&str>,
     ) -> BTreeMap<u64, BTreeSet<String>> {
         let mute: String = muted.iter().map(|check| format!(" --mute {check}")).collect();
-        let Plant { word, scenario, .. } = self;
-        let mut tripped = run_each(&format!("{scenario} --plant {word}{mute}"), seeds);
-        if self.stops_a_node {
-            tripped.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL));
-            tripped.retain(|_, checks| !checks.is_empty());
+        let BugCase { name, scenario, .. } = self;
+        let mut failed = run_each(&format!("{scenario} --plant {name}{mute}"), seeds);
+        if self.can_stop_node {
+            failed.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL));
+            failed.retain(|_, checks| !checks.is_empty());
         }
-        tripped
+        failed
     }
 
     /// The name under which the catching seed is recorded.
     fn seed_name(&self) -> String {
         let scenario = self.scenario.trim_start_matches("sim/tests/").trim_end_matches(".toml");
-        format!("plant/{}/{}/{scenario}", self.word, self.check)
+        format!("plant/{}/{}/{scenario}", self.name, self.check)
     }
 
     /// Runs `seeds`, and returns those in which the bug's check fails.
-    fn catching(&self, seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
-        let Plant { word, check, then, first, scenario, .. } = self;
-        let caught = self.run(seeds, &first.iter().copied().collect());
-        let named = |c: &String| c == check || then.contains(&c.as_str());
+    fn catching_seeds(&self, seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
+        let BugCase { name, check, consequences, earlier_checks, scenario, .. } = self;
+        let caught = self.run(seeds, &earlier_checks.iter().copied().collect());
+        let is_allowed = |c: &String| c == check || consequences.contains(&c.as_str());
         assert!(
-            caught.values().flatten().all(named),
-            "{caught:?} includes checks that {word} should not fail in {scenario}"
+            caught.values().flatten().all(is_allowed),
+            "{caught:?} includes checks that {name} should not fail in {scenario}"
         );
         let catching: Vec<u64> =
             caught.keys().copied().filter(|seed| caught[seed].contains(*check)).collect();
-        if let Some(&seed) = catching.first().filter(|_| !first.is_empty()) {
-            let sooner = self.run([seed], &BTreeSet::new());
-            let named = |c: &String| first.contains(&c.as_str()) || named(c);
-            assert!(!sooner.is_empty(), "{word}: seed {seed} should fail with no check muted");
+        if let Some(&seed) = catching.first().filter(|_| !earlier_checks.is_empty()) {
+            let unmuted = self.run([seed], &BTreeSet::new());
+            let is_allowed = |c: &String| earlier_checks.contains(&c.as_str()) || is_allowed(c);
+            assert!(!unmuted.is_empty(), "{name}: seed {seed} should fail with no check muted");
             assert!(
-                sooner.values().flatten().all(named),
-                "{sooner:?} includes checks that {word} should not fail"
+                unmuted.values().flatten().all(is_allowed),
+                "{unmuted:?} includes checks that {name} should not fail"
             );
         }
         catching
@@ -165,12 +173,17 @@ impl Plant {
     /// Returns whether only the bug's check fails in `seed` with the related checks muted, and none
     /// once it is muted too.
     fn isolates_its_check(&self, seed: u64) -> bool {
-        let Plant { check, then, first, .. } = self;
+        let BugCase { check, consequences, earlier_checks, .. } = self;
         // The report of a stopped node cannot be muted.
         if *check == KERNEL {
             return true;
         }
-        let related = then.iter().chain(*first).chain(DIVERGED).copied().filter(|c| c != check);
+        let related = consequences
+            .iter()
+            .chain(*earlier_checks)
+            .chain(DIVERGED)
+            .copied()
+            .filter(|c| c != check);
         let mut muted: BTreeSet<&str> = related.collect();
         if self.run([seed], &muted).get(&seed) != Some(&only(check)) {
             return false;
@@ -184,7 +197,7 @@ impl Plant {
     fn assert_caught(&self) -> Range<u64> {
         let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
         if let Some(seed) = seeds::lookup(&self.seed_name()).filter(|_| !must_search)
-            && self.catching([seed]) == [seed]
+            && self.catching_seeds([seed]) == [seed]
             && self.isolates_its_check(seed)
         {
             return seed..seed + 1;
@@ -195,12 +208,12 @@ impl Plant {
     /// Tries seeds starting at 0, until the bug is caught often enough and one seed isolates the
     /// check.
     fn search(&self) -> Range<u64> {
-        let Plant { word, check, scenario, limit, .. } = self;
+        let BugCase { name, check, scenario, limit, .. } = self;
         let budget = ROUNDS * limit;
         let mut catches = 0;
         let mut isolating = None;
-        for from in (0..budget).step_by(AT_ONCE as usize) {
-            let catching = self.catching(from..from + AT_ONCE);
+        for from in (0..budget).step_by(SEEDS_PER_STEP as usize) {
+            let catching = self.catching_seeds(from..from + SEEDS_PER_STEP);
             catches += catching.len() as u64;
             isolating =
                 isolating.or_else(|| catching.into_iter().find(|s| self.isolates_its_check(*s)));
@@ -208,10 +221,10 @@ impl Plant {
                 if update::enabled() {
                     seeds::record(&self.seed_name(), seed);
                 }
-                return 0..from + AT_ONCE;
+                return 0..from + SEEDS_PER_STEP;
             }
         }
-        let caught = format!("{check} caught {word} in {catches} of {budget} seeds of {scenario}");
+        let caught = format!("{check} caught {name} in {catches} of {budget} seeds of {scenario}");
         assert!(catches == 0 || isolating.is_some(), "{caught}, but none isolates the check");
         panic!("{caught}, less than one in {limit}; aim the scenario's faults better");
     }
@@ -219,7 +232,7 @@ impl Plant {
 
 /// Asserts that `seeds` pass without an injected bug. Each seed runs only in the first test that
 /// requests it.
-fn assert_sound(scenario: &'static str, seeds: Range<u64>) {
+fn assert_pass_without_bug(scenario: &'static str, seeds: Range<u64>) {
     static CLAIMED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
     let unclaimed = seeds.filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
     let failed = run_each(scenario, unclaimed);
@@ -229,10 +242,10 @@ fn assert_sound(scenario: &'static str, seeds: Range<u64>) {
 /// Asserts that each bug is caught by its check and goes undetected without it, and that the same
 /// seeds pass without the bug. Bugs that only the kernel reports are always detected, because the
 /// kernel cannot be muted.
-pub fn all_are_caught(plants: &[Plant]) {
+pub fn assert_all_caught(cases: &[BugCase]) {
     update::require_marker("plants");
-    for plant in plants {
-        let tried = plant.assert_caught();
-        assert_sound(plant.scenario, tried);
+    for case in cases {
+        let tried = case.assert_caught();
+        assert_pass_without_bug(case.scenario, tried);
     }
 }

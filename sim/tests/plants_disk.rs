@@ -6,45 +6,45 @@
 
 use std::collections::BTreeSet;
 
-use crate::planted::{DIVERGED, Plant, all_are_caught, plant, tripped};
+use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug, failed_checks};
 
 const FAILING: &str = "sim/tests/failing_disks.toml";
 const TORN: &str = "sim/tests/torn_everywhere.toml";
 
 /// Bugs that treat data as durable or intact when it is not.
-pub const BELIEVED: &[Plant] = &[
-    plant("sync_error_ignored", "fsync_before_ack", FAILING, 40).stops_a_node(),
+pub const DISK_BUGS: &[BugCase] = &[
+    bug("sync_error_ignored", "fsync_before_ack", FAILING, 40).may_stop_node(),
     // A node that continues with a truncated log may conflict with entries that it had committed,
     // and then stop.
-    plant("bad_record_ends_log", "recoverable_or_refuse", FAILING, 60)
-        .then(DIVERGED)
-        .stops_a_node(),
+    bug("bad_record_ends_log", "recoverable_or_refuse", FAILING, 60)
+        .may_also_fail(DIVERGED)
+        .may_stop_node(),
     // A corrupt body that fails to decode is never applied. One that decodes yields a different
     // value.
-    plant("torn_record_accepted", "converged", TORN, 60).then(DIVERGED).stops_a_node(),
+    bug("torn_record_accepted", "converged", TORN, 60).may_also_fail(DIVERGED).may_stop_node(),
     // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses to start.
-    plant("recovery_trusts_fsync", "kernel", FAILING, 200).then(DIVERGED),
-    plant("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
+    bug("recovery_trusts_fsync", "kernel", FAILING, 200).may_also_fail(DIVERGED),
+    bug("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
 ];
 
 #[test]
 fn disk_bugs_are_caught() {
-    all_are_caught(BELIEVED);
+    assert_all_caught(DISK_BUGS);
 }
 
 #[test]
 fn correct_node_passes_with_failing_disks_and_torn_writes() {
     for (name, scenario) in [("failing", FAILING), ("torn", TORN)] {
-        assert_eq!(tripped(name, &format!("{scenario} --seeds 0..40")), BTreeSet::new());
+        assert_eq!(failed_checks(name, &format!("{scenario} --seeds 0..40")), BTreeSet::new());
     }
 }
 
 #[test]
 fn correct_node_fails_only_if_disks_may_lose_fsynced_data() {
-    let here = "sim/tests/forgetful_disks.toml --seeds 0..60";
-    let spared = tripped("spared", &format!("{here} --set atlas.forgets=0"));
+    let args = "sim/tests/forgetful_disks.toml --seeds 0..60";
+    let spared = failed_checks("spared", &format!("{args} --set atlas.forgets=0"));
     assert_eq!(spared, BTreeSet::new(), "with `forgets=0`, no host should lose fsynced data");
-    let caught = tripped("forgot", here);
+    let caught = failed_checks("forgot", args);
     assert!(!caught.is_empty(), "no check failed, although two of three voters lose fsynced data");
     assert!(
         !caught.contains("recoverable_or_refuse"),

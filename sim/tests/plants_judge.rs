@@ -3,19 +3,19 @@
 //! detects the first. `read_fresh` also detects the other two, as soon as the response arrives, and
 //! the final read-back reveals the missed delete.
 
-use crate::planted::{Plant, all_are_caught, plant};
+use crate::planted::{BugCase, assert_all_caught, bug};
 
-const HERE: &str = "sim/tests/judged.toml";
+const SCENARIO: &str = "sim/tests/judged.toml";
 
 /// Bugs that make the history non-linearizable.
-pub const UNORDERED: &[Plant] = &[
-    plant("cas_blind", "linearizable", HERE, 10),
-    plant("delete_forgotten", "linearizable", HERE, 10)
-        .first_seen_by(&["read_fresh", "acked_durable"]),
-    plant("stale_get", "linearizable", HERE, 20).first_seen_by(&["read_fresh"]),
+pub const LINEARIZABILITY_BUGS: &[BugCase] = &[
+    bug("cas_blind", "linearizable", SCENARIO, 10),
+    bug("delete_forgotten", "linearizable", SCENARIO, 10)
+        .detected_earlier_by(&["read_fresh", "acked_durable"]),
+    bug("stale_get", "linearizable", SCENARIO, 20).detected_earlier_by(&["read_fresh"]),
 ];
 
 #[test]
 fn linearizability_bugs_are_caught() {
-    all_are_caught(UNORDERED);
+    assert_all_caught(LINEARIZABILITY_BUGS);
 }

@@ -2,13 +2,13 @@
 //! logs and leases follow only in some seeds, so they are tested separately with those two checks
 //! muted.
 
-use crate::planted::{Plant, all_are_caught, plant};
+use crate::planted::{BugCase, assert_all_caught, bug};
 
-const HERE: &str = "sim/tests/members.toml";
+const SCENARIO: &str = "sim/tests/members.toml";
 /// The checks that detect the root cause.
-const CAUSES: &[&str] = &["config_agreed", "one_change_at_a_time"];
+const ROOT_CAUSE_CHECKS: &[&str] = &["config_agreed", "one_change_at_a_time"];
 /// The checks that may fail once a node uses an invalid quorum.
-const WRONG: &[&str] = &[
+const INVALID_QUORUM: &[&str] = &[
     "config_agreed",
     "election_safety",
     "leader_within",
@@ -23,28 +23,32 @@ const WRONG: &[&str] = &[
 ];
 
 /// Bugs that apply a membership change incorrectly.
-pub const CHANGES: &[Plant] = &[
-    plant("config_applied_when_appended", "config_agreed", HERE, 10).then(WRONG),
-    plant("second_change_while_pending", "one_change_at_a_time", HERE, 20).then(WRONG),
-    plant("joint_skipped", "config_agreed", HERE, 10).then(WRONG),
-    plant("removed_still_votes", "config_agreed", HERE, 10).then(WRONG),
-    plant("learner_counts", "leader_completeness", HERE, 200).then(WRONG),
+pub const MEMBERSHIP_BUGS: &[BugCase] = &[
+    bug("config_applied_when_appended", "config_agreed", SCENARIO, 10)
+        .may_also_fail(INVALID_QUORUM),
+    bug("second_change_while_pending", "one_change_at_a_time", SCENARIO, 20)
+        .may_also_fail(INVALID_QUORUM),
+    bug("joint_skipped", "config_agreed", SCENARIO, 10).may_also_fail(INVALID_QUORUM),
+    bug("removed_still_votes", "config_agreed", SCENARIO, 10).may_also_fail(INVALID_QUORUM),
+    bug("learner_counts", "leader_completeness", SCENARIO, 200).may_also_fail(INVALID_QUORUM),
 ];
 
 /// Membership bugs tested for their effects, with the root cause checks muted.
-const CONSEQUENCES: &[Plant] = &[
-    plant("config_applied_when_appended", "leader_completeness", HERE, 200)
-        .first_seen_by(CAUSES)
-        .then(WRONG),
-    plant("removed_still_votes", "leader_completeness", HERE, 60).first_seen_by(CAUSES).then(WRONG),
+const CONSEQUENCES: &[BugCase] = &[
+    bug("config_applied_when_appended", "leader_completeness", SCENARIO, 200)
+        .detected_earlier_by(ROOT_CAUSE_CHECKS)
+        .may_also_fail(INVALID_QUORUM),
+    bug("removed_still_votes", "leader_completeness", SCENARIO, 60)
+        .detected_earlier_by(ROOT_CAUSE_CHECKS)
+        .may_also_fail(INVALID_QUORUM),
 ];
 
 #[test]
 fn membership_change_bugs_are_caught() {
-    all_are_caught(CHANGES);
+    assert_all_caught(MEMBERSHIP_BUGS);
 }
 
 #[test]
 fn effects_of_invalid_quorums_are_caught() {
-    all_are_caught(CONSEQUENCES);
+    assert_all_caught(CONSEQUENCES);
 }

@@ -2,15 +2,15 @@
 //! verification. The effect depends on which bytes are corrupted. Most often, a node rejects its
 //! own log at the next boot.
 
-use crate::planted::{DIVERGED, Plant, all_are_caught, plant};
+use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug};
 
 /// Bugs that accept a corrupt message.
-pub const FRAMES: &[Plant] =
-    &[plant("frame_unchecked", "log_matching", "sim/tests/damaged_frames.toml", 60)
-        .then(DIVERGED)
-        .stops_a_node()];
+pub const CORRUPTION_BUGS: &[BugCase] =
+    &[bug("frame_unchecked", "log_matching", "sim/tests/damaged_frames.toml", 60)
+        .may_also_fail(DIVERGED)
+        .may_stop_node()];
 
 #[test]
 fn accepting_corrupt_messages_is_caught() {
-    all_are_caught(FRAMES);
+    assert_all_caught(CORRUPTION_BUGS);
 }

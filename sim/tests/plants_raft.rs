@@ -7,7 +7,7 @@
 //!
 //! This file also tests five harmless changes, which must not fail any check.
 
-use crate::planted::{DIVERGED, Plant, all_are_caught, plant};
+use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug};
 use crate::program;
 
 const SWARM: &str = "swarm";
@@ -16,118 +16,128 @@ const CONTESTED: &str = "sim/tests/contested.toml";
 const LATE: &str = "sim/tests/late_followers.toml";
 
 /// All tables of Raft bugs, grouped by topic.
-pub const TABLES: &[&[Plant]] = &[VOTES, LOGS, APPLIED, ELECTIONS, SNAPSHOTS, DELTAS, READS];
+pub const TABLES: &[&[BugCase]] = &[
+    VOTE_BUGS,
+    LOG_BUGS,
+    APPLY_BUGS,
+    ELECTION_BUGS,
+    SNAPSHOT_BUGS,
+    DELTA_SNAPSHOT_BUGS,
+    READ_BUGS,
+];
 
 /// The checks that also fail without a leader: replicas cannot converge, and clients cannot read
 /// back their writes.
-const UNREACHED: &[&str] = &["converged", "acked_durable"];
+const LEADERLESS: &[&str] = &["converged", "acked_durable"];
 
-const VOTES: &[Plant] = &[
-    plant("candidate_votes_again", "one_vote_per_term", SWARM, 20),
-    plant("vote_for_stale_log", "leader_completeness", SWARM, 20).then(&["commit_monotonic"]),
-    plant("vote_outlives_term", "leader_within", SWARM, 10).then(UNREACHED),
-    plant("request_renews_promise", "leader_within", SWARM, 150).then(UNREACHED),
+const VOTE_BUGS: &[BugCase] = &[
+    bug("candidate_votes_again", "one_vote_per_term", SWARM, 20),
+    bug("vote_for_stale_log", "leader_completeness", SWARM, 20)
+        .may_also_fail(&["commit_monotonic"]),
+    bug("vote_outlives_term", "leader_within", SWARM, 10).may_also_fail(LEADERLESS),
+    bug("request_renews_promise", "leader_within", SWARM, 150).may_also_fail(LEADERLESS),
 ];
 
-const LOGS: &[Plant] = &[
-    plant("append_without_match", "log_matching", SWARM, 60).then(DIVERGED),
-    plant("replaced_end_returns", "replaced_stays_gone", LAGGING, 100),
-    plant("rejection_ignored", "converged", SWARM, 10).then(&["acked_durable"]),
-    plant("heartbeat_commit_unchecked", "commit_monotonic", SWARM, 20).then(DIVERGED),
-    plant("commit_goes_back", "commit_monotonic", SWARM, 10).stops_a_node(),
-    plant("old_entries_restamped", "leader_append_only", "swarm", 20),
-    plant("quorum_too_small", "leader_completeness", SWARM, 40),
+const LOG_BUGS: &[BugCase] = &[
+    bug("append_without_match", "log_matching", SWARM, 60).may_also_fail(DIVERGED),
+    bug("replaced_end_returns", "replaced_stays_gone", LAGGING, 100),
+    bug("rejection_ignored", "converged", SWARM, 10).may_also_fail(&["acked_durable"]),
+    bug("heartbeat_commit_unchecked", "commit_monotonic", SWARM, 20).may_also_fail(DIVERGED),
+    bug("commit_goes_back", "commit_monotonic", SWARM, 10).may_stop_node(),
+    bug("old_entries_restamped", "leader_append_only", "swarm", 20),
+    bug("quorum_too_small", "leader_completeness", SWARM, 40),
 ];
 
 const STATE: &str = "state_machine_safety";
-const APPLIED: &[Plant] = &[
-    plant("log_end_taken_for_committed", STATE, SWARM, 60).then(DIVERGED),
-    plant("uncommitted_applied", STATE, SWARM, 10).then(DIVERGED).stops_a_node(),
-    plant("applied_forgotten", STATE, SWARM, 10),
-    plant("snapshot_mark_too_late", STATE, SWARM, 20).then(&["exactly_once"]),
-    plant("session_expires_by_own_clock", STATE, SWARM, 10),
-    plant("answer_by_index_alone", "read_fresh", SWARM, 60).then(&["acked_durable"]),
+const APPLY_BUGS: &[BugCase] = &[
+    bug("log_end_taken_for_committed", STATE, SWARM, 60).may_also_fail(DIVERGED),
+    bug("uncommitted_applied", STATE, SWARM, 10).may_also_fail(DIVERGED).may_stop_node(),
+    bug("applied_forgotten", STATE, SWARM, 10),
+    bug("snapshot_mark_too_late", STATE, SWARM, 20).may_also_fail(&["exactly_once"]),
+    bug("session_expires_by_own_clock", STATE, SWARM, 10),
+    bug("answer_by_index_alone", "read_fresh", SWARM, 60).may_also_fail(&["acked_durable"]),
 ];
 
-const ELECTIONS: &[Plant] = &[
-    plant("refusal_counts_as_vote", "election_safety", CONTESTED, 20).then(DIVERGED),
-    plant("stale_grant_counts", "election_safety", CONTESTED, 100).then(&["leader_completeness"]),
-    plant("candidate_waits_for_ever", "leader_within", CONTESTED, 20).then(&["converged"]),
+const ELECTION_BUGS: &[BugCase] = &[
+    bug("refusal_counts_as_vote", "election_safety", CONTESTED, 20).may_also_fail(DIVERGED),
+    bug("stale_grant_counts", "election_safety", CONTESTED, 100)
+        .may_also_fail(&["leader_completeness"]),
+    bug("candidate_waits_for_ever", "leader_within", CONTESTED, 20).may_also_fail(&["converged"]),
 ];
 
-const SNAPSHOTS: &[Plant] = &[
-    plant("snapshot_never_reported", "converged", LATE, 20),
-    plant("snapshot_installed_before_durable", "kernel", LATE, 60),
-    plant("log_compacted_to_applied", "kernel", LATE, 40),
+const SNAPSHOT_BUGS: &[BugCase] = &[
+    bug("snapshot_never_reported", "converged", LATE, 20),
+    bug("snapshot_installed_before_durable", "kernel", LATE, 60),
+    bug("log_compacted_to_applied", "kernel", LATE, 40),
 ];
 
-const DELTAS: &[Plant] = &[
-    plant("delta_skips_removed", STATE, "sim/tests/deltas.toml", 20).then(DIVERGED),
-    plant("delta_base_forgotten", "kernel", "sim/tests/deltas.toml", 20),
+const DELTA_SNAPSHOT_BUGS: &[BugCase] = &[
+    bug("delta_skips_removed", STATE, "sim/tests/deltas.toml", 20).may_also_fail(DIVERGED),
+    bug("delta_base_forgotten", "kernel", "sim/tests/deltas.toml", 20),
 ];
 
-const READS: &[Plant] = &[
-    plant("read_before_own_term", "read_fresh", "sim/tests/new_leaders.toml", 10),
-    plant("read_before_applied", "read_fresh", LAGGING, 40),
+const READ_BUGS: &[BugCase] = &[
+    bug("read_before_own_term", "read_fresh", "sim/tests/new_leaders.toml", 10),
+    bug("read_before_applied", "read_fresh", LAGGING, 40),
 ];
 
 #[test]
 fn vote_and_term_bugs_are_caught() {
-    all_are_caught(VOTES);
+    assert_all_caught(VOTE_BUGS);
 }
 
 #[test]
 fn log_and_commit_bugs_are_caught() {
-    all_are_caught(LOGS);
+    assert_all_caught(LOG_BUGS);
 }
 
 #[test]
 fn apply_bugs_are_caught() {
-    all_are_caught(APPLIED);
+    assert_all_caught(APPLY_BUGS);
 }
 
 #[test]
 fn contested_election_bugs_are_caught() {
-    all_are_caught(ELECTIONS);
+    assert_all_caught(ELECTION_BUGS);
 }
 
 #[test]
 fn snapshot_transfer_bugs_are_caught() {
-    all_are_caught(SNAPSHOTS);
+    assert_all_caught(SNAPSHOT_BUGS);
 }
 
 #[test]
 fn delta_snapshot_bugs_are_caught() {
-    all_are_caught(DELTAS);
+    assert_all_caught(DELTA_SNAPSHOT_BUGS);
 }
 
 #[test]
 fn stale_read_bugs_are_caught() {
-    all_are_caught(READS);
+    assert_all_caught(READ_BUGS);
 }
 
 /// Runs the same seeds with each harmless change. Some digest must differ, and every seed must
 /// still pass.
 #[test]
 fn harmless_changes_fail_no_check() {
-    let sweep = |plant: &str| -> Vec<(String, String)> {
-        let out = program::scratch(&format!("neutral{plant}")).display().to_string();
-        let plant = if plant.is_empty() { String::new() } else { format!(" --plant {plant}") };
-        let seeds = program::json(&format!("sweep swarm --seeds 0..20{plant} --out {out}"));
-        let said = |o: &serde_json::Value, key: &str| o[key].as_str().map(str::to_string);
-        seeds.iter().filter_map(|o| Some((said(o, "verdict")?, said(o, "digest")?))).collect()
+    let sweep = |change: &str| -> Vec<(String, String)> {
+        let out = program::scratch(&format!("neutral{change}")).display().to_string();
+        let change = if change.is_empty() { String::new() } else { format!(" --plant {change}") };
+        let seeds = program::json(&format!("sweep swarm --seeds 0..20{change} --out {out}"));
+        let field = |o: &serde_json::Value, key: &str| o[key].as_str().map(str::to_string);
+        seeds.iter().filter_map(|o| Some((field(o, "verdict")?, field(o, "digest")?))).collect()
     };
-    let usual = sweep("");
-    for word in [
+    let baseline = sweep("");
+    for name in [
         "neutral_heartbeat_twice",
         "neutral_commit_synced",
         "neutral_yield_between_jobs",
         "neutral_reads_in_reverse",
         "neutral_frame_per_message",
     ] {
-        let changed = sweep(word);
+        let changed = sweep(name);
         assert_eq!(changed.len(), 20);
-        assert!(changed.iter().all(|(verdict, _)| verdict == "pass"), "{word}: {changed:?}");
-        assert!(changed.iter().zip(&usual).any(|(a, b)| a.1 != b.1), "{word} changes nothing");
+        assert!(changed.iter().all(|(verdict, _)| verdict == "pass"), "{name}: {changed:?}");
+        assert!(changed.iter().zip(&baseline).any(|(a, b)| a.1 != b.1), "{name} changes nothing");
     }
 }

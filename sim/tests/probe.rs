@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::program::{command, json, refused, root, run, scratch};
+use crate::program::{assert_exits_with, command, json, root, run, scratch};
 
 pub fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).unwrap().next().is_none()
@@ -18,17 +18,17 @@ pub fn is_empty(dir: &Path) -> bool {
 
 /// Starts the program on `dir`, and waits until it has created `marker` in its scratch directory
 /// there.
-pub fn at_work(arguments: &[&str], dir: &Path, made: &str) -> Child {
+pub fn spawn_until_created(arguments: &[&str], dir: &Path, marker: &str) -> Child {
     let mut command = command(root(), arguments);
     let mut child = command.arg(dir).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    while !dir.join(format!(".wavetank-measures-{}/{made}", child.id())).exists() {
+    while !dir.join(format!(".wavetank-measures-{}/{marker}", child.id())).exists() {
         assert_eq!(child.try_wait().unwrap(), None);
         std::thread::sleep(Duration::from_millis(10));
     }
     child
 }
 
-pub fn ended_by(mut child: Child, signal: Signal) -> Option<i32> {
+pub fn signal_and_wait(mut child: Child, signal: Signal) -> Option<i32> {
     kill_process(Pid::from_child(&child), signal).unwrap();
     child.wait().unwrap().code()
 }
@@ -51,11 +51,11 @@ fn probing_a_disk_and_a_peer_writes_a_usable_profile() {
         "probe {} --peer {peer} --time 2s --bytes 2MB --value 50KB --out {file}",
         dir.display()
     );
-    let found = std::panic::catch_unwind(|| json(&line).remove(0));
-    ended_by(listener, Signal::TERM);
-    let found = found.unwrap();
+    let report = std::panic::catch_unwind(|| json(&line).remove(0));
+    signal_and_wait(listener, Signal::TERM);
+    let report = report.unwrap();
     assert!(is_empty(&dir));
-    let syncs = found["measured"]["sync"]["samples"].as_u64().unwrap();
+    let syncs = report["measured"]["sync"]["samples"].as_u64().unwrap();
     assert!(
         (1..=20).contains(&syncs),
         "half of the byte budget is for fsync samples, but there are {syncs}"
@@ -69,23 +69,23 @@ fn probing_a_disk_and_a_peer_writes_a_usable_profile() {
         "cores",
     ] {
         assert!(
-            found["constants"][name]["origin"].as_str().unwrap().starts_with("Measured on "),
+            report["constants"][name]["origin"].as_str().unwrap().starts_with("Measured on "),
             "{name}"
         );
     }
     let digest = |sets: &str| run(&format!("leader_crash --set count=50 {sets}"))["digest"].clone();
-    let mine = format!("profile={file}");
-    assert_eq!(digest(&mine), digest(&mine));
-    assert_ne!(digest(&mine), digest(""));
+    let profile_setting = format!("profile={file}");
+    assert_eq!(digest(&profile_setting), digest(&profile_setting));
+    assert_ne!(digest(&profile_setting), digest(""));
 }
 
 #[test]
 fn files_are_removed_on_sigint_and_by_the_next_run_after_sigkill() {
     let dir = scratch("probe-signal");
-    let probe = || at_work(&["probe", "--bytes", "2MB"], &dir, "0/log");
-    ended_by(probe(), Signal::KILL);
+    let probe = || spawn_until_created(&["probe", "--bytes", "2MB"], &dir, "0/log");
+    signal_and_wait(probe(), Signal::KILL);
     assert!(!is_empty(&dir));
-    assert_eq!(ended_by(probe(), Signal::INT), Some(130));
+    assert_eq!(signal_and_wait(probe(), Signal::INT), Some(130));
     assert!(is_empty(&dir));
 }
 
@@ -97,19 +97,19 @@ fn sigint_saves_partial_results_despite_a_stalled_peer_and_overwrites_no_profile
         let (listener, peer) = listener();
         let out = file.to_str().unwrap();
         let line = ["probe", "--peer", &peer, "--time", "1h", "--bytes", "9MB", "--out", out];
-        let probe = at_work(&line, &dir, "0/log");
+        let probe = spawn_until_created(&line, &dir, "0/log");
         std::thread::sleep(Duration::from_millis(1_500));
         kill_process(Pid::from_child(&listener), Signal::STOP).unwrap();
         std::thread::sleep(Duration::from_millis(100));
-        let code = ended_by(probe, Signal::INT);
-        ended_by(listener, Signal::KILL);
+        let code = signal_and_wait(probe, Signal::INT);
+        signal_and_wait(listener, Signal::KILL);
         assert_eq!((code, is_empty(&dir)), (Some(130), true));
         fs::read_to_string(&file).unwrap_or_default()
     };
-    let all = ["timers, in", "syncs after", "round trips to 127"];
+    let origins = ["timers, in", "syncs after", "round trips to 127"];
     // The signal does not wait for a stalled machine to finish measuring, so try up to three times.
     let mut tries = (0..3).map(|_| (fs::remove_file(&file), interrupted()).1);
-    let profile = tries.find(|text| all.iter().all(|origin| text.contains(origin))).unwrap();
+    let profile = tries.find(|text| origins.iter().all(|origin| text.contains(origin))).unwrap();
     let seconds = profile.split_once(" timers, in ").unwrap().1.split(' ').next().unwrap();
     assert!(seconds.parse::<u64>().unwrap() < 3_000 && !profile.contains("one burst"), "{profile}");
     run(&format!("leader_crash --set count=50 profile={}", file.display()));
@@ -119,32 +119,32 @@ fn sigint_saves_partial_results_despite_a_stalled_peer_and_overwrites_no_profile
 #[test]
 fn report_and_trace_overwrite_their_own_kind_of_file_but_not_a_profile() {
     let dir = scratch("probe-kinds");
-    let [page, trace, profile] =
+    let [report, trace, profile] =
         ["p.htm", "p.trace", "p.toml"].map(|name| dir.join(name).display().to_string());
     for _ in 0..2 {
-        run(&format!("leader_crash --report {page} --perfetto {trace} --set count=20"));
+        run(&format!("leader_crash --report {report} --perfetto {trace} --set count=20"));
     }
     fs::write(&profile, "[cores]\nvalue = \"2\"\n").unwrap();
-    refused(&["run", "leader_crash", "--report", &profile], 64, "name another");
-    refused(&["run", "leader_crash", "--perfetto", &profile], 64, "name another");
+    assert_exits_with(&["run", "leader_crash", "--report", &profile], 64, "name another");
+    assert_exits_with(&["run", "leader_crash", "--perfetto", &profile], 64, "name another");
 }
 
 #[test]
 fn probe_errors_report_their_cause() {
-    let folder = scratch("probe-wrong");
-    let dir = folder.to_str().unwrap();
-    let mute = TcpListener::bind("127.0.0.1:0").unwrap();
-    refused(&["probe"], 64, "name a folder");
-    refused(&["probe", dir, "--time", "10"], 64, "\"10s\"");
-    refused(&["probe", dir, "--bytes", "900000GB"], 74, "no room");
-    refused(&["probe", &format!("{dir}/none")], 74, "No such file");
-    refused(
-        &["probe", dir, "--peer", &mute.local_addr().unwrap().to_string()],
+    let scratch_dir = scratch("probe-wrong");
+    let dir = scratch_dir.to_str().unwrap();
+    let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    assert_exits_with(&["probe"], 64, "name a folder");
+    assert_exits_with(&["probe", dir, "--time", "10"], 64, "\"10s\"");
+    assert_exits_with(&["probe", dir, "--bytes", "900000GB"], 74, "no room");
+    assert_exits_with(&["probe", &format!("{dir}/none")], 74, "No such file");
+    assert_exits_with(
+        &["probe", dir, "--peer", &silent_peer.local_addr().unwrap().to_string()],
         74,
         "probe --listen",
     );
-    refused(&["probe", "--fio", "README.md"], 65, "--fdatasync=1");
-    assert!(is_empty(&folder));
+    assert_exits_with(&["probe", "--fio", "README.md"], 65, "--fdatasync=1");
+    assert!(is_empty(&scratch_dir));
 }
 
 #[test]
@@ -152,14 +152,14 @@ fn external_measurements_are_imported_in_their_original_encoding() {
     let file = scratch("probe-ping").join("ping.txt");
     let text = "\u{feff}Reply from db2: bytes=32 time=30ms TTL=57\r\n";
     fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
-    let found =
+    let report =
         json(&format!("probe --ping {} --fsync p50=2ms,p99=40ms", file.display())).remove(0);
     assert!(
-        found["constants"]["link_latency"]["value"].as_str().unwrap().contains("p50 15ms"),
-        "{found}"
+        report["constants"]["link_latency"]["value"].as_str().unwrap().contains("p50 15ms"),
+        "{report}"
     );
     assert!(
-        found["stands_out"][0].as_str().unwrap().starts_with("Syncs of 40 ms at p99"),
-        "{found}"
+        report["stands_out"][0].as_str().unwrap().starts_with("Syncs of 40 ms at p99"),
+        "{report}"
     );
 }

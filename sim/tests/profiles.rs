@@ -29,9 +29,9 @@ fn constants() -> Vec<[String; 4]> {
         let doc = library.profile(&profile).unwrap_or_else(|e| panic!("{profile}: {e:?}"));
         let names = doc.keys().filter_map(|key| key.strip_suffix(".value"));
         all.extend(names.map(|name| {
-            let of = |part: &str| text(&doc, &format!("{name}.{part}"));
+            let field = |part: &str| text(&doc, &format!("{name}.{part}"));
             let short = name.trim_start_matches("profile.").to_string();
-            [profile.clone(), short, of("value"), of("origin")]
+            [profile.clone(), short, field("value"), field("origin")]
         }));
     }
     all

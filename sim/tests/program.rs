@@ -28,9 +28,9 @@ pub fn root() -> &'static Path {
 }
 
 /// Returns a command that runs `wavetank` with `arguments` in `dir`.
-pub fn command<S: AsRef<str>>(folder: &Path, arguments: &[S]) -> Command {
+pub fn command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank"));
-    command.args(arguments.iter().map(AsRef::as_ref)).current_dir(folder);
+    command.args(arguments.iter().map(AsRef::as_ref)).current_dir(dir);
     command.env_remove("GITHUB_ACTIONS").env_remove("GITHUB_STEP_SUMMARY");
     command.env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
     command
@@ -61,10 +61,13 @@ pub fn wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
 }
 
 /// Asserts that `wavetank` exits with `code` and that its stderr contains `expected`.
-pub fn refused(arguments: &[&str], code: i32, why: &str) {
+pub fn assert_exits_with(arguments: &[&str], code: i32, expected: &str) {
     let output = wavetank(arguments);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(why), "{arguments:?}: {output:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(code) && stderr.contains(expected),
+        "{arguments:?}: {output:?}"
+    );
 }
 
 /// Runs the command line with `--format json`, and returns the parsed output.
@@ -107,20 +110,20 @@ pub fn golden(file: &str, text: &str) {
         fs::write(&path, text).expect("a golden file can be written");
         return;
     }
-    let known = fs::read_to_string(&path).unwrap_or_default();
-    let mut ours = text.lines();
-    let mut theirs = known.lines();
+    let golden_text = fs::read_to_string(&path).unwrap_or_default();
+    let mut actual_lines = text.lines();
+    let mut expected_lines = golden_text.lines();
     for line in 1.. {
-        let now = ours.next();
-        let then = theirs.next();
-        if now.is_none() && then.is_none() {
+        let actual = actual_lines.next();
+        let expected = expected_lines.next();
+        if actual.is_none() && expected.is_none() {
             return;
         }
         assert!(
-            now == then,
+            actual == expected,
             "sim/tests/golden/{file}:{line}\n- {}\n+ {}\n{}",
-            then.unwrap_or("(end of file)"),
-            now.unwrap_or("(end of output)"),
+            expected.unwrap_or("(end of file)"),
+            actual.unwrap_or("(end of output)"),
             update::HINT
         );
     }

@@ -43,11 +43,11 @@ fn scenario(name: &str, command: &str, more: &str) -> String {
 }
 
 /// Runs the scenario, and returns the lines that the client printed during the load phase.
-fn printed(path: &str, seed: &str) -> Vec<String> {
+fn client_output(path: &str, seed: &str) -> Vec<String> {
     let output = wavetank(&["run", path, "--seed", seed, "--trace", "full"]);
-    let page = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{page}");
-    let lines = page.lines().skip_while(|line| !line.starts_with("  trace"));
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{stdout}");
+    let lines = stdout.lines().skip_while(|line| !line.starts_with("  trace"));
     let lines = lines.take_while(|line| !line.contains("  phase    heal"));
     lines
         .filter_map(|line| {
@@ -65,22 +65,22 @@ fn printed(path: &str, seed: &str) -> Vec<String> {
 
 /// Asserts that a program prints the same on a simulated host as on the real machine, and at least
 /// `min_lines` lines.
-fn answers_as_here(name: &str, program: &[&str], least: usize) {
-    let folder = scratch(name);
-    let real = Command::new(program[0]).args(&program[1..]).current_dir(&folder).output().unwrap();
+fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
+    let dir = scratch(name);
+    let real = Command::new(program[0]).args(&program[1..]).current_dir(&dir).output().unwrap();
     assert!(real.status.success(), "{real:?}");
     let real: Vec<String> =
         String::from_utf8(real.stdout).unwrap().lines().map(|l| l.trim_end().into()).collect();
-    assert!(real.len() >= least, "{real:?}");
+    assert!(real.len() >= min_lines, "{real:?}");
     let path = scenario(&format!("{name}_simulated"), &program.join(" "), "");
     for seed in ["1", "2", "3"] {
-        assert_eq!(printed(&path, seed), real, "seed {seed}");
+        assert_eq!(client_output(&path, seed), real, "seed {seed}");
     }
 }
 
 #[test]
 fn common_syscalls_match_the_real_kernel() {
-    answers_as_here("conform", &[&conform().display().to_string()], 60);
+    assert_matches_native("conform", &[&conform().display().to_string()], 60);
 }
 
 #[test]
@@ -88,24 +88,24 @@ fn rare_syscalls_match_the_real_kernel() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
-    let asks = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/asks.py");
-    answers_as_here("asks", &["python3", asks], 56);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/asks.py");
+    assert_matches_native("asks", &["python3", script], 56);
 }
 
 #[test]
 fn spinning_thread_is_preempted() {
     let path = scenario("spins", &format!("{} spins", conform().display()), "");
-    assert_eq!(printed(&path, "1"), ["seen"]);
+    assert_eq!(client_output(&path, "1"), ["seen"]);
 }
 
 #[test]
 fn nothing_reaches_the_real_machine() {
-    let folder = scratch("leaves_nothing");
-    let file = folder.join("written");
+    let dir = scratch("leaves_nothing");
+    let file = dir.join("written");
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let number = port.local_addr().unwrap().port();
     port.set_nonblocking(true).unwrap();
-    let script = folder.join("script");
+    let script = dir.join("script");
     let text = format!(
         "echo x > {0}; test -s {0} && echo written; rm /etc/hostname || echo kept\n\
          (exec 3<>/dev/tcp/127.0.0.1/{number}) 2>/dev/null || echo nobody\n",
@@ -113,7 +113,7 @@ fn nothing_reaches_the_real_machine() {
     );
     fs::write(&script, text).unwrap();
     let path = scenario("leaves_nothing_scenario", &format!("bash {}", script.display()), "");
-    let printed = printed(&path, "1").join("\n");
+    let printed = client_output(&path, "1").join("\n");
     assert!(
         printed.contains("written") && printed.contains("kept") && printed.contains("nobody"),
         "{printed}"
@@ -127,9 +127,9 @@ fn seed_determines_all_randomness_that_a_program_sees() {
     let script =
         "sh -c 'head -c 8 /dev/urandom | od; date +%N; echo $$; ls -i / | head -3; mktemp -u'";
     let path = scenario("repeats", script, "");
-    let first = printed(&path, "1");
-    assert_eq!(printed(&path, "1"), first);
-    assert_ne!(printed(&path, "2"), first);
+    let first = client_output(&path, "1");
+    assert_eq!(client_output(&path, "1"), first);
+    assert_ne!(client_output(&path, "2"), first);
     let verified = wavetank(&["verify", &path, "--seeds", "0..3"]);
     assert!(verified.status.success(), "{verified:?}");
 }
@@ -143,9 +143,9 @@ fn unsupported_syscall_does_not_pass() {
     let call = "import ctypes; ctypes.CDLL(None).syscall(179, 0, 0, 0, 0)";
     let path = scenario("unanswered", &format!("python3 -c '{call}'"), "");
     let output = wavetank(&["run", &path, "--seed", "1"]);
-    let page = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(6), "{page}");
-    assert!(page.contains("`quotactl`, which has no answer here"), "{page}");
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(6), "{stdout}");
+    assert!(stdout.contains("`quotactl`, which has no answer here"), "{stdout}");
 }
 
 #[test]
@@ -155,28 +155,28 @@ fn command_must_succeed_after_the_heal() {
     assert!(wavetank(&["run", &path, "--seed", "1"]).status.success());
     let path = scenario("fails", "sh -c 'test $WAVETANK_PHASE = load'", "");
     let output = wavetank(&["run", &path, "--seed", "1"]);
-    let page = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{page}");
-    assert!(page.contains("fails on c1 with 1"), "{page}");
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{stdout}");
+    assert!(stdout.contains("fails on c1 with 1"), "{stdout}");
 }
 
 #[test]
 fn program_that_cannot_run_is_rejected_before_the_run() {
-    let folder = scratch("refused");
-    let [text, script] = ["notes.txt", "script"].map(|name| folder.join(name));
+    let dir = scratch("refused");
+    let [text, script] = ["notes.txt", "script"].map(|name| dir.join(name));
     fs::write(&text, "not a program").unwrap();
     fs::set_permissions(&text, fs::Permissions::from_mode(0o755)).unwrap();
     fs::write(&script, "#!/bin/sh\n").unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o644)).unwrap();
-    for (program, why) in [
+    for (program, expected) in [
         ("no-such-program".to_string(), "there is no program `no-such-program`"),
         (text.display().to_string(), "is neither a program of Linux nor a script"),
         (script.display().to_string(), "may not be executed; `chmod +x "),
     ] {
         let output = wavetank(&["storm", "--speaks", "redis", "--port", "1", "--", &program]);
-        let told = String::from_utf8(output.stderr).unwrap();
-        assert!(told.contains(why), "{told}");
-        assert_eq!(output.status.code(), Some(65), "{told}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(stderr.contains(expected), "{stderr}");
+        assert_eq!(output.status.code(), Some(65), "{stderr}");
     }
 }
 
@@ -225,17 +225,17 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
     assert!(native.iter().any(|(_, call)| modifies_file(call)), "perf traced no file change");
 
     let path = scenario("traced", &program, "");
-    let tank = env!("CARGO_BIN_EXE_wavetank");
-    let (stdout, calls) = kernel_trace(&scratch("trace"), &[tank, "run", &path, "--seed", "1"]);
+    let binary = env!("CARGO_BIN_EXE_wavetank");
+    let (stdout, calls) = kernel_trace(&scratch("trace"), &[binary, "run", &path, "--seed", "1"]);
     assert!(stdout.contains("PASS"), "{stdout}");
-    let simulator = |thread: &str| thread.starts_with("wavetank") || thread.starts_with("seed ");
+    let is_simulator = |thread: &str| thread.starts_with("wavetank") || thread.starts_with("seed ");
     assert!(
-        calls.iter().any(|(thread, call)| !simulator(thread) && call.starts_with("mmap(")),
+        calls.iter().any(|(thread, call)| !is_simulator(thread) && call.starts_with("mmap(")),
         "perf traced no syscall of the simulated program"
     );
     // The program opened, wrote, renamed and removed many files, all on its simulated host.
     let escaped = calls
         .iter()
-        .filter(|(thread, call)| uses_socket(call) || !simulator(thread) && modifies_file(call));
+        .filter(|(thread, call)| uses_socket(call) || !is_simulator(thread) && modifies_file(call));
     assert_eq!(escaped.collect::<Vec<_>>(), [] as [&(String, String); 0]);
 }

@@ -19,7 +19,7 @@ fn failing() -> String {
     with_forgotten_votes(seeds::get("forgotten_vote"))
 }
 
-fn typed(line: &str) -> Output {
+fn run_line(line: &str) -> Output {
     wavetank(&line.split_whitespace().collect::<Vec<_>>())
 }
 
@@ -29,19 +29,19 @@ fn stdout(output: &Output) -> String {
 
 /// Runs a command line that ends with a flag, passing it a scratch file. Returns the contents
 /// written to that file.
-fn written(name: &str, line: &str) -> String {
+fn output_file(name: &str, line: &str) -> String {
     let file = scratch(&format!("recorded-{name}")).join("file");
-    let output = typed(&format!("{line} {}", file.display()));
+    let output = run_line(&format!("{line} {}", file.display()));
     fs::read_to_string(file).unwrap_or_else(|e| panic!("{e}: {output:?}"))
 }
 
-fn data(page: &str, name: &str) -> Value {
-    let rest = page.split_once(&format!("id=\"{name}\">")).unwrap().1;
+fn embedded_json(html: &str, name: &str) -> Value {
+    let rest = html.split_once(&format!("id=\"{name}\">")).unwrap().1;
     serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
 }
 
 fn trace(name: &str, run: &str) -> Vec<Value> {
-    serde_json::from_str(&written(name, &format!("run {run} --no-cure --perfetto"))).unwrap()
+    serde_json::from_str(&output_file(name, &format!("run {run} --no-cure --perfetto"))).unwrap()
 }
 
 /// Returns the events whose name begins with `prefix`.
@@ -51,7 +51,7 @@ fn with_prefix<'a>(events: &'a [Value], prefix: &'a str) -> impl Iterator<Item =
 
 /// Returns whether `seed` has what the tests below need from the failing run: a single leader with
 /// many heartbeats in the first second, and lost messages.
-pub fn has_calm_start_and_lost_messages(seed: u64) -> bool {
+pub fn has_stable_start_and_lost_messages(seed: u64) -> bool {
     let events = trace("candidate", &with_forgotten_votes(seed));
     let named = |prefix| with_prefix(&events, prefix);
     let early = |e: &&Value| e["ts"].as_f64() < Some(1e6);
@@ -75,9 +75,9 @@ fn recording_does_not_change_the_run() {
         "leader_crash --set limits.memory=1MiB --format json",
     ];
     for run in runs {
-        let plain = stdout(&typed(&format!("run {run}")));
+        let plain = stdout(&run_line(&format!("run {run}")));
         assert!(plain.contains("digest"), "{run}");
-        assert_eq!(stdout(&typed(&format!("run {run} --report /dev/null"))), plain);
+        assert_eq!(stdout(&run_line(&format!("run {run} --report /dev/null"))), plain);
     }
     assert_eq!(
         json(&format!("run {failing} --perfetto /dev/null")),
@@ -87,7 +87,7 @@ fn recording_does_not_change_the_run() {
 
 #[test]
 fn message_is_read_or_lost_once_and_causes_only_later_events_on_its_receiver() {
-    let mut under_way = BTreeMap::new();
+    let mut in_flight = BTreeMap::new();
     let mut read = BTreeMap::new();
     let mut lost = 0;
     let mut caused = 0;
@@ -99,13 +99,13 @@ fn message_is_read_or_lost_once_and_causes_only_later_events_on_its_receiver() {
             caused += 1;
         }
         match event["name"].as_str().unwrap().split_once(' ') {
-            Some(("send", class)) => assert_eq!(under_way.insert(message, class), None),
+            Some(("send", class)) => assert_eq!(in_flight.insert(message, class), None),
             Some(("read", class)) => {
-                assert_eq!(under_way.remove(&message), Some(class));
+                assert_eq!(in_flight.remove(&message), Some(class));
                 read.insert(message, &event["pid"]);
             }
             Some(("lost", class)) => {
-                assert_eq!(under_way.remove(&message), Some(class));
+                assert_eq!(in_flight.remove(&message), Some(class));
                 lost += 1;
             }
             _ => {}
@@ -153,26 +153,26 @@ fn timeout_during_a_stall_is_not_attributed_to_a_message_in_some_seed() {
 
 #[test]
 fn report_of_a_long_run_stays_small_keeps_the_fault_and_counts_omitted_events() {
-    let page = written("long", "run leader_crash --report");
-    assert!((1_800_000..2_000_000).contains(&page.len()), "{}", page.len());
-    let film = data(&page, "film");
-    let fault_ns = data(&page, "run")["faults"][0]["at"].as_u64();
+    let html = output_file("long", "run leader_crash --report");
+    assert!((1_800_000..2_000_000).contains(&html.len()), "{}", html.len());
+    let recording = embedded_json(&html, "film");
+    let fault_ns = embedded_json(&html, "run")["faults"][0]["at"].as_u64();
     let gaps =
-        |reel: &Value| -> Vec<[u64; 3]> { serde_json::from_value(reel["gaps"].clone()).unwrap() };
+        |track: &Value| -> Vec<[u64; 3]> { serde_json::from_value(track["gaps"].clone()).unwrap() };
     let fault_ns = fault_ns.unwrap();
-    let detail = gaps(&film["reels"]["detail"]);
+    let detail = gaps(&recording["reels"]["detail"]);
     let far = |gap: &[u64; 3]| gap[1] + 100_000_000 < fault_ns || gap[0] > fault_ns + 100_000_000;
     assert!(!detail.is_empty() && detail.iter().all(far), "{fault_ns}: {detail:?}");
-    assert!(gaps(&film["reels"]["roles"]).is_empty());
-    let rows = |reel: &Value| {
-        reel["rows"].as_array().unwrap().len()
-            + gaps(reel).iter().map(|gap| gap[2] as usize).sum::<usize>()
+    assert!(gaps(&recording["reels"]["roles"]).is_empty());
+    let rows = |track: &Value| {
+        track["rows"].as_array().unwrap().len()
+            + gaps(track).iter().map(|gap| gap[2] as usize).sum::<usize>()
     };
     let is_row = |e: &&Value| {
         (e["ph"] == "X" || e["ph"] == "b") && e["flow_in"] != true && e["cat"] != "plan"
     };
     let all = trace("long", "leader_crash").iter().filter(is_row).count();
-    assert_eq!(film["reels"].as_object().unwrap().values().map(rows).sum::<usize>(), all);
+    assert_eq!(recording["reels"].as_object().unwrap().values().map(rows).sum::<usize>(), all);
 }
 
 #[test]
@@ -182,17 +182,17 @@ fn sweep_report_has_the_same_failures_when_resumed_or_merged() {
         format!("sweep swarm --plant ack_before_fsync --seeds {seeds} --out {dir}/{out}")
     };
     let cards = |line: String| {
-        let page = written("sweep", &format!("{line} --report"));
-        page[page.find("<article>").unwrap()..page.rfind("</article>").unwrap()].to_string()
+        let html = output_file("sweep", &format!("{line} --report"));
+        html[html.find("<article>").unwrap()..html.rfind("</article>").unwrap()].to_string()
     };
-    let whole = cards(sweep("0..30", "whole"));
+    let reference = cards(sweep("0..30", "whole"));
     let failed =
         json(&sweep("0..30", "whole")).iter().filter(|run| run["verdict"] == "fail").count();
-    assert!(whole.contains(&format!("{failed} of 30 seeds")), "{whole}");
-    assert!(whole.contains(&format!("and {} more", failed - 20)), "{whole}");
-    typed(&sweep("0..9", "resumed"));
-    assert_eq!(cards(sweep("0..30", "resumed")), whole);
-    assert_eq!(cards(format!("merge {dir}/whole {dir}/resumed --out {dir}/merged")), whole);
+    assert!(reference.contains(&format!("{failed} of 30 seeds")), "{reference}");
+    assert!(reference.contains(&format!("and {} more", failed - 20)), "{reference}");
+    run_line(&sweep("0..9", "resumed"));
+    assert_eq!(cards(sweep("0..30", "resumed")), reference);
+    assert_eq!(cards(format!("merge {dir}/whole {dir}/resumed --out {dir}/merged")), reference);
 }
 
 #[test]
@@ -200,7 +200,11 @@ fn file_of_another_kind_is_not_overwritten() {
     let file = scratch("recorded-kept").join("mine.toml");
     fs::write(&file, "mine").unwrap();
     for line in ["run leader_crash --report", "run leader_crash --perfetto", "tune --report"] {
-        assert_eq!(typed(&format!("{line} {}", file.display())).status.code(), Some(64), "{line}");
+        assert_eq!(
+            run_line(&format!("{line} {}", file.display())).status.code(),
+            Some(64),
+            "{line}"
+        );
     }
     assert_eq!(fs::read_to_string(file).unwrap(), "mine");
 }
@@ -215,10 +219,11 @@ fn unwritable_file_is_an_error() {
         "sweep leader_crash --report no/such/folder",
     ];
     for line in lines {
-        let output = typed(line);
+        let output = run_line(line);
         assert_eq!((output.status.code(), stdout(&output)), (Some(74), String::new()), "{line}");
     }
     let out = scratch("recorded-full").display().to_string();
-    let output = typed(&format!("sweep leader_crash --seeds 0..1 --out {out} --report /dev/full"));
+    let output =
+        run_line(&format!("sweep leader_crash --seeds 0..1 --out {out} --report /dev/full"));
     assert!(output.status.code() == Some(74) && stdout(&output).contains("0 of 1 failed"));
 }

@@ -25,12 +25,12 @@ fn faults(path: &Path) -> Vec<String> {
 #[test]
 fn plans_replay_fault_by_fault() {
     let plan = sample("plan.toml");
-    let again = scratch("released").join("again.toml");
+    let replay_path = scratch("released").join("again.toml");
     let plan = plan.display();
-    let kept = again.display();
-    json(&format!("run swarm --plan {plan} --no-cure --keep-plan {kept}"));
+    let keep_arg = replay_path.display();
+    json(&format!("run swarm --plan {plan} --no-cure --keep-plan {keep_arg}"));
     let expected = faults(&sample("plan.toml"));
-    let replayed = faults(&again);
+    let replayed = faults(&replay_path);
     assert!(expected.len() == 8 && replayed == expected, "{replayed:#?}");
 }
 
@@ -60,8 +60,11 @@ fn released_sweep_is_fully_summarised() {
     let written = fs::read(old.join("results.jsonl")).unwrap();
     let [from, to] = [&old, &new].map(|dir| dir.display().to_string());
     let output = wavetank(&["merge", &from, "--out", &to, "--format", "json"]);
-    let says = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success() && says.contains("another build of this program"), "{says}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        output.status.success() && stderr.contains("another build of this program"),
+        "{stderr}"
+    );
     let mut lines = json_lines(&output.stdout);
     let summary = lines.pop().expect("a summary");
     assert_eq!(
@@ -85,11 +88,11 @@ fn released_sweep_is_fully_summarised() {
     assert!(output.status.success() && resumed == lines, "{summary}");
     assert_eq!(summary["summary"]["other_build"], true);
     let output = resume("0..6");
-    let says = String::from_utf8(output.stderr).unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
     let merge = format!("merge {from} --out {from}-merged\n");
     let rest = format!("sweep leader_crash --seeds 3..6 --out {from}-rest\n");
-    assert_eq!(output.status.code(), Some(65), "{says}");
-    assert!(says.contains(&merge) && says.contains(&rest), "{says}");
+    assert_eq!(output.status.code(), Some(65), "{stderr}");
+    assert!(stderr.contains(&merge) && stderr.contains(&rest), "{stderr}");
     assert_eq!(
         fs::read(old.join("results.jsonl")).unwrap(),
         written,

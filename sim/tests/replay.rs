@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::program::{golden, json, root, run, scratch, wavetank};
 use crate::seeds;
 
-const SHOWN: &str = "snapshot_starves_heartbeat";
+const SCENARIO: &str = "snapshot_starves_heartbeat";
 
 /// Runs a sweep and returns the JSON result of each seed.
 fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
@@ -23,16 +23,16 @@ fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
     let mut lines = json(&line);
     let summary = lines.pop().expect("a summary");
     assert_eq!(summary["summary"]["seeds"], lines.len() as u64, "{summary}");
-    let of = |line: Value| (line["seed"].as_u64().expect("a seed"), line);
-    lines.into_iter().map(of).collect()
+    let with_seed = |line: Value| (line["seed"].as_u64().expect("a seed"), line);
+    lines.into_iter().map(with_seed).collect()
 }
 
 #[test]
 fn seed_has_the_same_digest_alone_repeated_and_in_sweeps() {
-    let alone = run(&format!("{SHOWN} --seed 7"));
-    assert_eq!(run(&format!("{SHOWN} --seed 7")), alone);
-    let one = sweep(SHOWN, "0..10", 1);
-    let two = sweep(SHOWN, "0..10", 2);
+    let alone = run(&format!("{SCENARIO} --seed 7"));
+    assert_eq!(run(&format!("{SCENARIO} --seed 7")), alone);
+    let one = sweep(SCENARIO, "0..10", 1);
+    let two = sweep(SCENARIO, "0..10", 2);
     assert_eq!(one.len(), 10);
     assert_eq!(one, two);
     assert_eq!(one[&7], alone);
@@ -64,37 +64,37 @@ fn multi_host_power_loss(n: u64) -> u64 {
 #[test]
 fn saved_plan_replays_the_same_faults_in_some_seeds() {
     let dir = scratch("replay-plan");
-    let mut hits = 0;
+    let mut fired_count = 0;
     let several_hosts = [1, 2, 3].map(multi_host_power_loss);
     for seed in (0..8).chain(several_hosts) {
-        let kept = dir.join("kept.toml");
+        let saved = dir.join("kept.toml");
         let again = dir.join("again.toml");
-        let plan = kept.display();
+        let plan = saved.display();
         let keep = again.display();
-        let drawn = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
+        let original = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
         // A plan records its seed, so omit `--seed` once.
-        let typed =
+        let seed_flag =
             if seed == several_hosts[1] { String::new() } else { format!("--seed {seed} ") };
-        let replayed = run(&format!("swarm {typed}--plan {plan} --keep-plan {keep}"));
+        let replayed = run(&format!("swarm {seed_flag}--plan {plan} --keep-plan {keep}"));
         let read = |path| fs::read_to_string(path).expect("a plan");
-        let kept = read(kept);
+        let saved = read(saved);
         let again = read(again);
         assert_eq!(
-            again, kept,
+            again, saved,
             "seed {seed}: the replay has different faults, hosts, times or surviving data"
         );
-        hits += kept.matches("[[fired]]").count();
+        fired_count += saved.matches("[[fired]]").count();
         for key in ["seed", "verdict", "class", "violations", "measures", "digest"] {
-            assert_eq!(replayed[key], drawn[key], "seed {seed}: {key}");
+            assert_eq!(replayed[key], original[key], "seed {seed}: {key}");
         }
     }
-    assert!(hits >= 10, "{hits}");
+    assert!(fired_count >= 10, "{fired_count}");
 }
 
 /// Returns options that shorten a scenario with few CI seeds to its first 200 writes, 50,000 rows
 /// or 3 arrays of records. In full, such a scenario takes gigabytes, or a minute in a debug build.
 /// The full results are in `results/`, which CI also compares.
-fn shortened(scenario: &str) -> &str {
+fn shortening_options(scenario: &str) -> &str {
     let shown = wavetank(&["show", scenario]).stdout;
     let shown = String::from_utf8(shown).expect("UTF-8");
     let value =
@@ -109,8 +109,8 @@ fn shortened(scenario: &str) -> &str {
 
 #[test]
 fn every_build_and_machine_has_the_golden_digests() {
-    let folder = fs::read_dir(root().join("sim/scenarios")).unwrap();
-    let mut names: Vec<String> = folder
+    let entries = fs::read_dir(root().join("sim/scenarios")).unwrap();
+    let mut names: Vec<String> = entries
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.is_file())
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_string())
@@ -118,7 +118,7 @@ fn every_build_and_machine_has_the_golden_digests() {
     names.sort();
     let mut text = String::from("# scenario, seed, digest; written by sim/regenerate\n");
     for name in names {
-        let set = shortened(&name);
+        let set = shortening_options(&name);
         let digest = &run(&format!("{name} --seed 7{set}"))["digest"];
         text += &format!("{name} 7 {}{set}\n", digest.as_str().expect("a digest"));
     }

@@ -2,19 +2,19 @@
 //! that was down too long restarts from the leader's log start offset, and clock steps of several
 //! days delete nothing.
 
-use crate::planted::tripped_by_seed;
+use crate::planted::failed_checks_by_seed;
 use crate::program::wavetank;
 
 const FILE: &str = "sim/tests/brief_logs.toml";
 
 #[test]
 fn retained_records_are_intact() {
-    let tripped = tripped_by_seed("retention", &format!("{FILE} --seeds 0..40"));
-    assert!(tripped.is_empty(), "{tripped:?}");
+    let failed = failed_checks_by_seed("retention", &format!("{FILE} --seeds 0..40"));
+    assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Returns the trace lines in which a broker reports a new log start offset.
-fn starts(line: &str) -> Vec<String> {
+fn log_start_changes(line: &str) -> Vec<String> {
     let arguments = format!("run {FILE} --trace full {line}");
     let output = wavetank(&arguments.split(' ').collect::<Vec<_>>());
     assert!(output.status.success(), "{line}: {output:?}");
@@ -24,10 +24,11 @@ fn starts(line: &str) -> Vec<String> {
 
 #[test]
 fn clock_steps_delete_nothing() {
-    let never = "--set cluster.config.retention=1h --set cluster.config.retention_bytes=0B";
+    let long_retention =
+        "--set cluster.config.retention=1h --set cluster.config.retention_bytes=0B";
     for seed in 0..6 {
-        let none = starts(&format!("--seed {seed} {never}"));
-        assert!(none.is_empty(), "seed {seed}: {none:?}");
+        let changes = log_start_changes(&format!("--seed {seed} {long_retention}"));
+        assert!(changes.is_empty(), "seed {seed}: {changes:?}");
     }
-    assert!(starts("--seed 1").len() > 20, "records should be deleted once they expire");
+    assert!(log_start_changes("--seed 1").len() > 20, "records should be deleted once they expire");
 }

@@ -29,39 +29,41 @@ fn mortal() -> Command {
 }
 
 /// The parsed output of a sweep, with the results keyed by seed.
-struct Swept {
+struct SweepOutput {
     code: Option<i32>,
     seeds: BTreeMap<u64, Value>,
     summary: Value,
     stderr: String,
 }
 
-fn swept(output: &Output) -> Swept {
+fn parse_sweep(output: &Output) -> SweepOutput {
     let mut lines = json_lines(&output.stdout);
     let summary = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["summary"].take();
-    let told: Vec<u64> = lines.iter().map(|line| line["seed"].as_u64().unwrap()).collect();
-    assert!(told.is_sorted(), "seeds should be printed in order: {told:?}");
-    let seeds = told.into_iter().zip(lines).collect();
+    let order: Vec<u64> = lines.iter().map(|line| line["seed"].as_u64().unwrap()).collect();
+    assert!(order.is_sorted(), "seeds should be printed in order: {order:?}");
+    let seeds = order.into_iter().zip(lines).collect();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    Swept { code: output.status.code(), seeds, summary, stderr }
+    SweepOutput { code: output.status.code(), seeds, summary, stderr }
 }
 
-fn sweep(folder: &str, seeds: &str, more: &[&str]) -> Swept {
-    let out = scratch(folder).display().to_string();
-    let mark = scratch(&format!("{folder}-mark")).join("mark");
+fn sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
+    let out = scratch(dir_name).display().to_string();
+    let mark = scratch(&format!("{dir_name}-mark")).join("mark");
     let mut command = mortal();
     command.args(["sweep", SCENARIO, "--seeds", seeds, "--format", "json", "--out", &out]);
-    swept(&command.args(more).env("MORTAL_MARK", mark).output().expect("the example was built"))
+    parse_sweep(
+        &command.args(more).env("MORTAL_MARK", mark).output().expect("the example was built"),
+    )
 }
 
 /// Returns the result of each seed without an injected bug. A sweep with `aborts` shows which of
 /// these seeds are fatal.
-fn sound() -> &'static BTreeMap<u64, Value> {
-    static SOUND: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
-    SOUND.get_or_init(|| {
-        let sound = sweep("runner-sound", "0..30", &[]);
-        assert_eq!((sound.code, sound.seeds.len()), (Some(0), 30), "{}", sound.stderr);
-        sound.seeds
+fn baseline() -> &'static BTreeMap<u64, Value> {
+    static BASELINE: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
+    BASELINE.get_or_init(|| {
+        let output = sweep("runner-sound", "0..30", &[]);
+        assert_eq!((output.code, output.seeds.len()), (Some(0), 30), "{}", output.stderr);
+        output.seeds
     })
 }
 
@@ -71,7 +73,8 @@ fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
     let classes = |scenario: &str, seeds: &str| {
         let out = scratch(&format!("runner-least-{scenario}")).display().to_string();
         let line = ["sweep", scenario, "--seeds", seeds, "--memory=64MiB", "--out", &out];
-        let run = swept(&crate::program::wavetank(&[&line[..], &["--format", "json"]].concat()));
+        let run =
+            parse_sweep(&crate::program::wavetank(&[&line[..], &["--format", "json"]].concat()));
         run.seeds.into_values().map(|mut seed| seed["class"].take()).collect::<Vec<_>>()
     };
     assert_eq!(classes("swarm", "0..8"), [const { Value::Null }; 8]);
@@ -80,7 +83,7 @@ fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
 
 #[test]
 fn seed_that_kills_its_worker_fails_alone() {
-    let ways: [(&str, &str, &str, &[&str]); 5] = [
+    let cases: [(&str, &str, &str, &[&str]); 5] = [
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
         ("overflows_stack", "died", "worker died (signal 6: SIGABRT): stack overflow, twice", &[]),
         ("takes_memory", "memory", "more memory than the sweep's --memory", &["--memory=256MiB"]),
@@ -88,30 +91,30 @@ fn seed_that_kills_its_worker_fails_alone() {
         ("exits", "died", "worker died (exit code 0), twice", &[]),
     ];
     let mut fatal = Vec::new();
-    for (plant, class, why, more) in ways {
-        let arguments = [&["--plant", plant], more].concat();
+    for (bug, class, expected, more) in cases {
+        let arguments = [&["--plant", bug], more].concat();
         // Each hanging seed takes two seconds.
-        let seeds = if plant == "hangs" { "0..9" } else { "0..30" };
-        let run = sweep(&format!("runner-{plant}"), seeds, &arguments);
-        assert_eq!(run.code, Some(8), "{plant}: {}", run.stderr);
+        let seeds = if bug == "hangs" { "0..9" } else { "0..30" };
+        let run = sweep(&format!("runner-{bug}"), seeds, &arguments);
+        assert_eq!(run.code, Some(8), "{bug}: {}", run.stderr);
         let lost: Vec<u64> =
             run.seeds.values().filter(|l| l["class"] == class).map(seed_of).collect();
-        assert!(!lost.is_empty(), "{plant}: {}", run.summary);
-        assert_eq!(run.summary["failed"], lost.len(), "{plant}");
+        assert!(!lost.is_empty(), "{bug}: {}", run.summary);
+        assert_eq!(run.summary["failed"], lost.len(), "{bug}");
         for (seed, line) in &run.seeds {
             if lost.contains(seed) {
-                assert_eq!(line["verdict"], "fail", "{plant}");
+                assert_eq!(line["verdict"], "fail", "{bug}");
                 let text = line["violations"][0]["text"].as_str().unwrap();
-                assert!(text.contains(why), "{plant}: {text}");
+                assert!(text.contains(expected), "{bug}: {text}");
             } else {
                 assert_eq!(
                     Some(line),
-                    sound().get(seed),
-                    "{plant}: an unrelated seed was affected"
+                    baseline().get(seed),
+                    "{bug}: an unrelated seed was affected"
                 );
             }
         }
-        if plant != "hangs" {
+        if bug != "hangs" {
             fatal.push(lost);
         }
     }
@@ -131,14 +134,14 @@ fn single_worker_death_does_not_affect_results() {
     let run = sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(run.stderr.matches("(signal 6: SIGABRT); tried once more").count(), 1);
-    assert_eq!(&run.seeds, sound());
+    assert_eq!(&run.seeds, baseline());
 }
 
 #[test]
 fn node_stdout_does_not_corrupt_results() {
     let run = sweep("runner-prints", "0..30", &["--plant", "prints"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert_eq!(&run.seeds, sound());
+    assert_eq!(&run.seeds, baseline());
     assert!(run.stderr.contains("half a line"), "{}", run.stderr);
 }
 
@@ -151,12 +154,12 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
     for line in &flaky {
         assert_eq!((&line["again"], &line["class"]), (&"differs".into(), &"nondeterminism".into()));
     }
-    let again = run.seeds.values().filter(|l| l["again"].is_string()).count();
+    let rerun_count = run.seeds.values().filter(|l| l["again"].is_string()).count();
     assert!(
-        (3..=25).contains(&again),
-        "about one in twenty of 200 seeds should run twice, not {again}"
+        (3..=25).contains(&rerun_count),
+        "about one in twenty of 200 seeds should run twice, not {rerun_count}"
     );
-    assert_eq!(run.summary["again"], again);
+    assert_eq!(run.summary["again"], rerun_count);
     let text = flaky[0]["violations"][0]["text"].as_str().unwrap();
     let first: String = flaky[0]["digest"].as_str().unwrap().chars().take(12).collect();
     assert!(text.contains("two digests") && text.contains(&first), "{text}");
@@ -165,8 +168,8 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
         .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("runner-flaky"))
         .output()
         .unwrap();
-    let page = String::from_utf8_lossy(&output.stdout);
-    assert!(page.contains(text) && page.contains(" verify "), "{page}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains(text) && stdout.contains(" verify "), "{stdout}");
 }
 
 #[test]
@@ -174,7 +177,8 @@ fn failing_seeds_are_run_twice() {
     let out = scratch("runner-twice");
     let arguments = ["sweep", "swarm", "--plant", "ack_before_fsync", "--seeds", "0..6"];
     let out = out.display().to_string();
-    let run = swept(&wavetank(&[&arguments[..], &["--format", "json", "--out", &out]].concat()));
+    let run =
+        parse_sweep(&wavetank(&[&arguments[..], &["--format", "json", "--out", &out]].concat()));
     let failed: Vec<&Value> = run.seeds.values().filter(|l| l["verdict"] == "fail").collect();
     assert!(!failed.is_empty() && failed.iter().all(|l| l["again"] == "same"), "{failed:?}");
 }
@@ -199,14 +203,14 @@ fn results(out: &Path) -> Vec<u8> {
     fs::read(out.join("results.jsonl")).unwrap_or_default()
 }
 
-fn lines(out: &Path) -> usize {
+fn result_count(out: &Path) -> usize {
     results(out).iter().filter(|b| **b == b'\n').count()
 }
 
 /// Returns the results file of an uninterrupted sweep.
-fn whole() -> &'static Vec<u8> {
-    static WHOLE: OnceLock<Vec<u8>> = OnceLock::new();
-    WHOLE.get_or_init(|| {
+fn reference_results() -> &'static Vec<u8> {
+    static REFERENCE: OnceLock<Vec<u8>> = OnceLock::new();
+    REFERENCE.get_or_init(|| {
         let out = scratch("runner-whole");
         let output = swarm(&out, &[]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -215,23 +219,23 @@ fn whole() -> &'static Vec<u8> {
 }
 
 /// Returns the pids of the children of `parent`.
-fn children(of: u32) -> Vec<u32> {
-    let tasks = fs::read_dir(format!("/proc/{of}/task")).into_iter().flatten().flatten();
+fn children(parent: u32) -> Vec<u32> {
+    let tasks = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
     let lists: Vec<String> = lists.collect();
     lists.iter().flat_map(|l| l.split_whitespace()).filter_map(|pid| pid.parse().ok()).collect()
 }
 
-fn send(signal: &str, pid: u32) {
+fn send_signal(signal: &str, pid: u32) {
     let _ = Command::new("kill").args([signal, &pid.to_string()]).stderr(Stdio::null()).status();
 }
 
 /// Waits until `condition` is true or `child` has exited.
-fn until(child: &mut Child, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() && child.try_wait().expect("the child's status is available").is_none() {
+fn wait_until(child: &mut Child, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() && child.try_wait().expect("the child's status is available").is_none() {
         assert!(
-            begun.elapsed() < Duration::from_secs(120),
+            started.elapsed() < Duration::from_secs(120),
             "the condition is still false after 120 s"
         );
         sleep(Duration::from_millis(10));
@@ -240,38 +244,38 @@ fn until(child: &mut Child, mut holds: impl FnMut() -> bool) {
 
 /// Starts a sweep and stops it after it makes progress: with SIGINT, with SIGKILL, or by killing
 /// its workers and then sending SIGINT. Returns whether the sweep was still unfinished.
-fn disturb(out: &Path, round: usize) -> bool {
-    let before = lines(out);
+fn interrupt_sweep(out: &Path, round: usize) -> bool {
+    let before = result_count(out);
     let pause = Duration::from_millis(37 * (round as u64 % 7));
     let mut sweep = swarm(out, &[]);
     let mut child =
         sweep.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the sweep starts");
-    until(&mut child, || lines(out) > before);
+    wait_until(&mut child, || result_count(out) > before);
     sleep(pause);
     let workers = children(child.id());
     match round % 3 {
-        0 => send("-INT", child.id()),
-        1 => send("-KILL", child.id()),
+        0 => send_signal("-INT", child.id()),
+        1 => send_signal("-KILL", child.id()),
         _ => {
-            workers.iter().for_each(|pid| send("-KILL", *pid));
-            let more = lines(out) + 1;
-            until(&mut child, || lines(out) > more);
-            send("-INT", child.id());
+            workers.iter().for_each(|pid| send_signal("-KILL", *pid));
+            let more = result_count(out) + 1;
+            wait_until(&mut child, || result_count(out) > more);
+            send_signal("-INT", child.id());
         }
     }
-    let ended = !child.wait().expect("the sweep exits").success();
-    let begun = Instant::now();
+    let was_interrupted = !child.wait().expect("the sweep exits").success();
+    let started = Instant::now();
     for pid in workers {
-        while alive(pid) {
-            assert!(begun.elapsed() < Duration::from_secs(10), "worker {pid} outlived its sweep");
+        while is_alive(pid) {
+            assert!(started.elapsed() < Duration::from_secs(10), "worker {pid} outlived its sweep");
             sleep(Duration::from_millis(10));
         }
     }
-    ended
+    was_interrupted
 }
 
 /// Returns whether a process is running. A zombie does not count.
-fn alive(pid: u32) -> bool {
+fn is_alive(pid: u32) -> bool {
     let state = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = state.rsplit_once(") ").map_or("", |(_, rest)| rest);
     !state.is_empty() && !state.starts_with(['Z', 'X'])
@@ -280,16 +284,16 @@ fn alive(pid: u32) -> bool {
 #[test]
 fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
     let out = scratch("runner-ended");
-    let ended = (0..rounds()).filter(|round| disturb(&out, *round)).count();
+    let interrupted = (0..rounds()).filter(|round| interrupt_sweep(&out, *round)).count();
     assert!(
-        ended >= rounds().div_ceil(2),
-        "only {ended} of {} rounds interrupted the sweep",
+        interrupted >= rounds().div_ceil(2),
+        "only {interrupted} of {} rounds interrupted the sweep",
         rounds()
     );
     let output = swarm(&out, &["--resume"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(
-        results(&out) == *whole(),
+        results(&out) == *reference_results(),
         "the resumed and uninterrupted sweeps stored different results"
     );
 }
@@ -314,7 +318,10 @@ fn merged_shards_equal_the_full_sweep() {
     let [one, two, three] = &shards[..] else { panic!("three shards") };
     let (output, out) = merge("runner-merged", &[two, three, one, two]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    assert!(results(&out) == *whole(), "the merged results differ from those of the full sweep");
+    assert!(
+        results(&out) == *reference_results(),
+        "the merged results differ from those of the full sweep"
+    );
     let body = |text: &[u8]| {
         let text = String::from_utf8_lossy(text).into_owned();
         // Sweeps replay saved plans, but merges do not.
@@ -324,18 +331,20 @@ fn merged_shards_equal_the_full_sweep() {
             None => rest,
         };
         let text = format!("{head}\n\n{rest}");
-        text.lines().filter(|l| !l.contains(" in ") || l.contains("seeds ")).skip(1).fold(
-            String::new(),
-            |page, l| if l.starts_with("  results") { page } else { page + l + "\n" },
-        )
+        text.lines()
+            .filter(|l| !l.contains(" in ") || l.contains("seeds "))
+            .skip(1)
+            .fold(String::new(), |report, l| {
+                if l.starts_with("  results") { report } else { report + l + "\n" }
+            })
     };
-    let undisturbed = swarm(&scratch("runner-whole-told"), &[]).output().unwrap();
-    assert_eq!(body(&output.stdout), body(&undisturbed.stdout), "the summaries should be equal");
+    let full_sweep = swarm(&scratch("runner-whole-told"), &[]).output().unwrap();
+    assert_eq!(body(&output.stdout), body(&full_sweep.stdout), "the summaries should be equal");
 
     let (output, _) = merge("runner-partial", &[one, two]);
-    let page = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(6), "{page}");
-    assert!(page.contains(" seeds are missing: 2, 5, 8, 11"), "{page}");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(6), "{report}");
+    assert!(report.contains(" seeds are missing: 2, 5, 8, 11"), "{report}");
 
     let (output, _) = merge("runner-strangers", &[one, &scratch("runner-nothing")]);
     assert_eq!(output.status.code(), Some(65), "{output:?}");
@@ -363,16 +372,19 @@ fn full_disk_stops_the_sweep_and_keeps_written_results() {
     let output = Command::new("bash").args(["-c", &line]).current_dir(root()).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(74), "{output:?}");
-    let kept = lines(&out);
-    let all = seeds().trim_start_matches("0..").to_string();
-    let told = format!("{kept} of {all} seeds are kept");
-    assert!(kept > 0 && text.contains(&told), "{kept}: {text}");
+    let saved = result_count(&out);
+    let total = seeds().trim_start_matches("0..").to_string();
+    let expected = format!("{saved} of {total} seeds are kept");
+    assert!(saved > 0 && text.contains(&expected), "{saved}: {text}");
     assert_eq!(results(&out).last(), Some(&b'\n'), "the results end with a partial line");
     let output = swarm(&out, &["--resume"]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains(&format!("{kept} of {all} seeds")), "{text}");
     assert!(
-        results(&out) == *whole(),
+        output.status.success() && text.contains(&format!("{saved} of {total} seeds")),
+        "{text}"
+    );
+    assert!(
+        results(&out) == *reference_results(),
         "the resumed and uninterrupted sweeps stored different results"
     );
 }

@@ -8,37 +8,41 @@ use std::path::Path;
 use crate::program::{command, root, scratch};
 
 /// Returns `text` in each encoding, as (name, bytes).
-fn ways(text: &str) -> [(&'static str, Vec<u8>); 5] {
-    let wide = |bytes: fn(u16) -> [u8; 2]| {
+fn encodings(text: &str) -> [(&'static str, Vec<u8>); 5] {
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
     };
     [
         ("plain", text.into()),
         ("marked", format!("\u{feff}{text}").into()),
         ("crlf", text.replace('\n', "\r\n").into()),
-        ("utf16le", wide(u16::to_le_bytes)),
-        ("utf16be", wide(u16::to_be_bytes)),
+        ("utf16le", utf16(u16::to_le_bytes)),
+        ("utf16be", utf16(u16::to_be_bytes)),
     ]
 }
 
 /// Writes `files`, and asserts that the command `line` has the same stdout and exit code for each
 /// encoding of `varied_file`.
-fn same(name: &str, files: &[(&str, &str)], saved: &str, line: &str) {
+fn assert_encoding_independent(name: &str, files: &[(&str, &str)], varied_file: &str, line: &str) {
     let mut first = None;
-    for at in 0..ways("").len() {
+    for index in 0..encodings("").len() {
         let dir = scratch(&format!("saved-{name}"));
         for (file, text) in files {
             let path = dir.join(file);
             fs::create_dir_all(path.parent().expect("a parent directory")).unwrap();
-            let (_, bytes) = &ways(text)[if *file == saved { at } else { 0 }];
+            let (_, bytes) = &encodings(text)[if *file == varied_file { index } else { 0 }];
             fs::write(path, bytes).unwrap();
         }
         let arguments: Vec<&str> = line.split(' ').collect();
         let output = command(&dir, &arguments).output().unwrap();
-        let told = (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned());
-        assert!(told.0.is_some_and(|code| code < 2) && !told.1.is_empty(), "{output:?}");
-        let way = ways("")[at].0;
-        assert_eq!(first.get_or_insert_with(|| told.clone()), &told, "{name} saved as {way}");
+        let result = (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned());
+        assert!(result.0.is_some_and(|code| code < 2) && !result.1.is_empty(), "{output:?}");
+        let encoding = encodings("")[index].0;
+        assert_eq!(
+            first.get_or_insert_with(|| result.clone()),
+            &result,
+            "{name} saved as {encoding}"
+        );
     }
 }
 
@@ -55,13 +59,23 @@ fn file_encoding_does_not_change_the_output() {
     let history = "{\"id\": \"é\", \"model\": \"register\", \"ops\": [{\"id\": 1, \"f\": \"read\", \
                    \"out\": 7, \"call\": 0, \"ret\": 1, \"status\": \"ok\"}]}\n\n{\"id\": 2, \
                    \"model\": \"log\", \"ops\": []}\n";
-    let here = [("small.TOML", &*scenario), ("plan.Toml", plan), ("history.jsonl", history)];
-    same("scenario", &here, "small.TOML", "show small.TOML");
-    same("plan", &here, "plan.Toml", "run small.TOML --plan plan.Toml --no-cure --format json");
-    same("history", &here, "history.jsonl", "judge history.jsonl --format json");
+    let files = [("small.TOML", &*scenario), ("plan.Toml", plan), ("history.jsonl", history)];
+    assert_encoding_independent("scenario", &files, "small.TOML", "show small.TOML");
+    assert_encoding_independent(
+        "plan",
+        &files,
+        "plan.Toml",
+        "run small.TOML --plan plan.Toml --no-cure --format json",
+    );
+    assert_encoding_independent(
+        "history",
+        &files,
+        "history.jsonl",
+        "judge history.jsonl --format json",
+    );
     let project =
         [("sim/scenarios/mine.toml", &*scenario), ("sim/profiles/ssd_lan.TOML", &*profile)];
-    same("profile", &project, "sim/profiles/ssd_lan.TOML", "show mine");
+    assert_encoding_independent("profile", &project, "sim/profiles/ssd_lan.TOML", "show mine");
 }
 
 /// An empty file is an error. It must not count as a run, plan or history that passes.
@@ -72,12 +86,12 @@ fn file_without_a_history_is_rejected() {
         fs::write(dir.join(name), text).unwrap();
         for format in ["human", "json"] {
             let output = command(&dir, &["judge", name, "--format", format]).output().unwrap();
-            let says = String::from_utf8(output.stderr).unwrap();
-            let begins = format!("error: {name}: it holds no history; ");
+            let stderr = String::from_utf8(output.stderr).unwrap();
+            let prefix = format!("error: {name}: it holds no history; ");
             assert_eq!(
-                (output.status.code(), says.starts_with(&begins)),
+                (output.status.code(), stderr.starts_with(&prefix)),
                 (Some(65), true),
-                "{says}"
+                "{stderr}"
             );
             assert!(output.stdout.is_empty());
         }
@@ -91,8 +105,8 @@ fn multi_line_history_is_reported_once() {
     for text in ["{\n  \"id\": 1,\n  \"ops\": []\n}\n", "\n[\n  {\n    \"id\": 1\n  }\n]\n"] {
         fs::write(dir.join("spread"), text).unwrap();
         let output = command(&dir, &["judge", "spread"]).output().unwrap();
-        let says = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), says.lines().count()), (Some(65), 1), "{says}");
-        assert!(says.contains(": a history that goes on over several lines; "), "{says}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), stderr.lines().count()), (Some(65), 1), "{stderr}");
+        assert!(stderr.contains(": a history that goes on over several lines; "), "{stderr}");
     }
 }

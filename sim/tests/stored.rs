@@ -8,14 +8,14 @@ use serde_json::Value;
 
 use crate::{program, seeds};
 
-const CALM: &str = "sim/tests/stored_calm.toml --seed 3";
+const FAULT_FREE: &str = "sim/tests/stored_calm.toml --seed 3";
 
-fn measure(run: &Value, name: &str) -> f64 {
+fn metric(run: &Value, name: &str) -> f64 {
     run["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name} in {run}"))
 }
 
-fn calm(settings: &str) -> Value {
-    let run = program::run(&format!("{CALM} {settings}"));
+fn run_fault_free(settings: &str) -> Value {
+    let run = program::run(&format!("{FAULT_FREE} {settings}"));
     assert_eq!(run["verdict"], "pass", "{settings}: {run}");
     run
 }
@@ -28,13 +28,13 @@ fn no_storage_option_loses_or_duplicates_writes() {
     let seeds: Vec<&Value> = runs.iter().filter(|o| o["seed"].is_u64()).collect();
     let failed: Vec<_> = seeds.iter().filter(|o| o["verdict"] == "fail").collect();
     assert!(failed.is_empty(), "{failed:?}");
-    let most =
+    let max_of =
         |name: &str| seeds.iter().filter_map(|o| o["measures"][name].as_f64()).fold(0.0, f64::max);
     // Every storage option and every failure path was exercised.
     for name in
         ["batch_mean", "log_ratio", "table_written_bytes", "applied_after_close", "unknowns"]
     {
-        assert!(most(name) > 0.0, "{name}");
+        assert!(max_of(name) > 0.0, "{name}");
     }
 }
 
@@ -55,42 +55,42 @@ fn delta_snapshot_chains_restore_the_same_state() {
     let runs = program::json(&line);
     let seeds: Vec<&Value> = runs.iter().filter(|o| o["seed"].is_u64()).collect();
     assert!(seeds.iter().all(|o| o["verdict"] == "pass"), "{seeds:?}");
-    let installed = seeds.iter().filter(|o| measure(o, "snapshots_installed") > 0.0).count();
+    let installed = seeds.iter().filter(|o| metric(o, "snapshots_installed") > 0.0).count();
     assert!(installed > 15, "{installed} of {}", seeds.len());
 }
 
 #[test]
 fn compression_ratio_depends_on_the_random_fraction() {
-    let ratio = |share: &str| {
-        let settings = format!("--set encoding=lz4 --set random_share={share}");
-        measure(&calm(&settings), "log_ratio")
+    let ratio = |fraction: &str| {
+        let settings = format!("--set encoding=lz4 --set random_share={fraction}");
+        metric(&run_fault_free(&settings), "log_ratio")
     };
-    let none = ratio("0%");
-    let little = ratio("0.7%");
-    let much = ratio("25%");
-    assert!(none > 150.0, "{none}");
-    assert!((70.0..100.0).contains(&little), "{little}");
-    assert!((3.0..5.0).contains(&much), "{much}");
-    let text = measure(&calm("--set encoding=json"), "log_ratio");
-    assert!((0.73..0.75).contains(&text), "{text}");
+    let no_noise = ratio("0%");
+    let low_noise = ratio("0.7%");
+    let high_noise = ratio("25%");
+    assert!(no_noise > 150.0, "{no_noise}");
+    assert!((70.0..100.0).contains(&low_noise), "{low_noise}");
+    assert!((3.0..5.0).contains(&high_noise), "{high_noise}");
+    let json_ratio = metric(&run_fault_free("--set encoding=json"), "log_ratio");
+    assert!((0.73..0.75).contains(&json_ratio), "{json_ratio}");
 }
 
 #[test]
 fn pages_are_written_twice_and_the_compressed_log_is_small() {
-    let run = calm("--set encoding=lz4 --set table=pages");
+    let run = run_fault_free("--set encoding=lz4 --set table=pages");
     // 100 values of 1 MB take 123 pages each. The journal is emptied after every ninth value.
     let pages = |n: f64| n * 123.0 * 8192.0;
-    assert_eq!(measure(&run, "table_written_bytes"), pages(100.0 + 99.0));
-    assert_eq!(measure(&run, "table_bytes_max"), pages(100.0));
-    assert!(measure(&run, "disk_used_max") < pages(110.0));
-    assert!(measure(&run, "wal_written_bytes") < 2e6);
+    assert_eq!(metric(&run, "table_written_bytes"), pages(100.0 + 99.0));
+    assert_eq!(metric(&run, "table_bytes_max"), pages(100.0));
+    assert!(metric(&run, "disk_used_max") < pages(110.0));
+    assert!(metric(&run, "wal_written_bytes") < 2e6);
 }
 
 #[test]
 fn fresh_buffers_are_allocated_for_each_value_and_pooled_ones_once() {
     let allocated = |buffers: &str| {
         let settings = format!("--set encoding=lz4 --set table=pages --set buffers={buffers}");
-        measure(&calm(&settings), "allocated_bytes")
+        metric(&run_fault_free(&settings), "allocated_bytes")
     };
     let pooled = allocated("pooled");
     let fresh = allocated("fresh");
@@ -108,8 +108,8 @@ fn client_without_retries_counts_failed_writes() {
     let failed = |repeats: &str| {
         let run = program::run(&format!("leader_crash --seed 3 --set repeats={repeats}"));
         assert_eq!(run["verdict"], "pass", "{run}");
-        assert_eq!(measure(&run, "acks") + measure(&run, "writes_failed"), 2000.0);
-        measure(&run, "writes_failed")
+        assert_eq!(metric(&run, "acks") + metric(&run, "writes_failed"), 2000.0);
+        metric(&run, "writes_failed")
     };
     assert_eq!(failed("on"), 0.0);
     assert!(
@@ -126,7 +126,7 @@ fn batches_fill_up_to_their_limits_in_some_seed() {
             format!("sim/tests/stored_calm.toml --seed {seed} --set writes=batched {settings}");
         let run = program::run(&line);
         assert_eq!(run["verdict"], "pass", "{line}: {run}");
-        measure(&run, "batch_mean")
+        metric(&run, "batch_mean")
     };
     seeds::find("full_batches", 0..50, |seed| {
         let by_bytes = mean(seed, "");

@@ -30,8 +30,11 @@ fn stdout(output: &Output) -> String {
 fn small_study_is_golden_in_all_formats() {
     let out = scratch("study-golden");
     let small = ["--seeds", "0..4", "--set", "heartbeat=25ms"];
-    for (form, file) in [("human", "study.txt"), ("json", "study.json"), ("csv", "study.csv")] {
-        let output = study(&out, &[&small[..], &["--format", form]].concat()).output().unwrap();
+    for (format_name, file) in
+        [("human", "study.txt"), ("json", "study.json"), ("csv", "study.csv")]
+    {
+        let output =
+            study(&out, &[&small[..], &["--format", format_name]].concat()).output().unwrap();
         golden(file, &stdout(&output));
     }
     golden("study.svg", &fs::read_to_string(out.join("map.svg")).unwrap());
@@ -64,15 +67,18 @@ fn finished(out: &Path) -> usize {
 #[test]
 fn interrupted_study_resumes_with_the_same_results() {
     let small = ["--seeds", "0..6", "--format", "json", "--jobs", "1"];
-    let broken_off = scratch("study-broken");
-    let whole = scratch("study-whole");
+    let interrupted_dir = scratch("study-broken");
+    let reference_dir = scratch("study-whole");
     for signal in ["-INT", "-KILL"] {
-        let before = finished(&broken_off);
-        let mut running = study(&broken_off, &small);
+        let before = finished(&interrupted_dir);
+        let mut running = study(&interrupted_dir, &small);
         let child = running.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let begun = Instant::now();
-        while finished(&broken_off) < before + 5 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "too few runs finished within 60 s");
+        let started = Instant::now();
+        while finished(&interrupted_dir) < before + 5 {
+            assert!(
+                started.elapsed() < Duration::from_secs(60),
+                "too few runs finished within 60 s"
+            );
             sleep(Duration::from_millis(5));
         }
         let sent = Instant::now();
@@ -88,25 +94,25 @@ fn interrupted_study_resumes_with_the_same_results() {
             "an interrupted study must not print a partial table: {output:?}"
         );
     }
-    let there = finished(&broken_off);
-    assert!((10..48).contains(&there), "{there}");
-    let output = study(&broken_off, &small).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains("of 48 runs are there already"), "{told}");
-    let undisturbed = study(&whole, &[&small[..5], &["2"]].concat());
-    assert_eq!(stdout(&output), stdout(&{ undisturbed }.output().unwrap()));
+    let finished_runs = finished(&interrupted_dir);
+    assert!((10..48).contains(&finished_runs), "{finished_runs}");
+    let output = study(&interrupted_dir, &small).output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(message.contains("of 48 runs are there already"), "{message}");
+    let uninterrupted = study(&reference_dir, &[&small[..5], &["2"]].concat());
+    assert_eq!(stdout(&output), stdout(&{ uninterrupted }.output().unwrap()));
     for file in ["results.jsonl", "map.svg", "envelope.json"] {
         let bytes = |dir: &Path| fs::read(dir.join(file)).unwrap();
-        assert!(bytes(&broken_off) == bytes(&whole), "{file} differs");
+        assert!(bytes(&interrupted_dir) == bytes(&reference_dir), "{file} differs");
     }
-    let again = study(&broken_off, &small).output().unwrap();
+    let again = study(&interrupted_dir, &small).output().unwrap();
     assert_eq!(stdout(&output), stdout(&again));
     assert!(String::from_utf8_lossy(&again.stderr).contains("; 0 runs in"), "{again:?}");
 }
 
 /// Runs seed 3 with the given election timeout. Returns the sampled plan, and the key of each put
 /// by (client, operation).
-fn load(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
+fn plan_and_puts(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
     let set = format!("election_timeout={timeout}");
     let scenario = "slow_links_tempt_voters";
     let output = command(root(), &["show", scenario, "--seed", "3", "--set", &set]).output();
@@ -114,30 +120,30 @@ fn load(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
     let plan = shown.lines().skip_while(|l| *l != "seed 3 draws").map(str::to_string).collect();
     let arguments = ["run", scenario, "--seed", "3", "--set", &set, "--trace", "full", "--no-cure"];
     let text = stdout(&command(root(), &arguments).output().unwrap());
-    let mut asked = BTreeMap::new();
+    let mut puts = BTreeMap::new();
     for line in text.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         let Some(op) = words.iter().position(|w| *w == "op") else { continue };
-        if let Some([number, what, key, ..]) = words.get(op + 1..)
-            && *what == "put"
+        if let Some([number, op_kind, key, ..]) = words.get(op + 1..)
+            && *op_kind == "put"
         {
-            asked.insert((words[op - 1].to_string(), (*number).to_string()), (*key).to_string());
+            puts.insert((words[op - 1].to_string(), (*number).to_string()), (*key).to_string());
         }
     }
-    (plan, asked)
+    (plan, puts)
 }
 
 #[test]
 fn seed_gives_every_cell_the_same_workload_and_faults() {
-    let (plan, few) = load("100ms..200ms");
-    let (other_plan, many) = load("600ms..1200ms");
+    let (plan, short_timeout_puts) = plan_and_puts("100ms..200ms");
+    let (other_plan, long_timeout_puts) = plan_and_puts("600ms..1200ms");
     assert!(plan.len() > 2, "{plan:?}");
     assert_eq!(plan, other_plan);
-    let both = few.iter().filter(|(op, _)| many.contains_key(*op));
+    let both = short_timeout_puts.iter().filter(|(op, _)| long_timeout_puts.contains_key(*op));
     let both: Vec<_> = both.collect();
     assert!(both.len() > 100, "{} operations in both", both.len());
     for (op, key) in both {
-        assert_eq!(many[op], *key, "{op:?}");
+        assert_eq!(long_timeout_puts[op], *key, "{op:?}");
     }
 }
 
@@ -155,11 +161,11 @@ fn invalid_arguments_are_rejected() {
         (&["--format", "xml"], 64, "xml"),
         (&["--update-results", "--set", "heartbeat=5ms"], 64, "cannot be used with"),
     ];
-    for (more, code, says) in cases {
+    for (more, code, phrase) in cases {
         let output = study(&out, more).output().unwrap();
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(code), "{more:?}: {told}");
-        assert!(told.contains(says), "{more:?}: {told}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{more:?}: {message}");
+        assert!(message.contains(phrase), "{more:?}: {message}");
     }
     let output = command(root(), &["study", "election_timeout_prise"]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
@@ -175,10 +181,10 @@ fn invalid_study_file_is_rejected_with_its_location() {
     let file = dir.join("mine.toml");
     fs::write(&file, text.replace("no_leader_max", "no_leadr_max")).unwrap();
     let output = command(root(), &["study", file.to_str().unwrap()]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(65), "{told}");
-    assert!(told.contains("mine.toml:") && told.contains("`no_leader_max`"), "{told}");
-    assert_eq!(told.lines().count(), 1, "one mistake should cause one error: {told}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(65), "{message}");
+    assert!(message.contains("mine.toml:") && message.contains("`no_leader_max`"), "{message}");
+    assert_eq!(message.lines().count(), 1, "one mistake should cause one error: {message}");
 }
 
 #[test]
@@ -191,12 +197,12 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
         ("\"slow_links_tempt_voters", "\"slow_links_tempt_voter", "mine.toml:7:12: no scenario"),
         ("\"100ms..200ms", "\"100ms..200", "mine.toml:13:8: cell election_timeout=100ms..200 "),
     ];
-    for (old, new, says) in cases {
+    for (old, new, phrase) in cases {
         fs::write(&file, text.replacen(old, new, 1)).unwrap();
         let output = command(root(), &["study", file.to_str().unwrap()]).output().unwrap();
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(65), "{told}");
-        assert!(told.contains(says) && !told.contains("--set"), "{told}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(65), "{message}");
+        assert!(message.contains(phrase) && !message.contains("--set"), "{message}");
     }
 }
 
@@ -204,18 +210,19 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
 fn failed_runs_are_listed_with_a_rerun_command() {
     let out = scratch("study-vacuous");
     let few = ["--seeds", "0..2", "--set", "heartbeat=25ms", "min_acks=100000000"];
-    let text = |form: &str| {
-        let output = study(&out, &[&few[..], &["--format", form]].concat()).output().unwrap();
+    let text = |format_name: &str| {
+        let output =
+            study(&out, &[&few[..], &["--format", format_name]].concat()).output().unwrap();
         stdout(&output)
     };
-    let page = text("human");
-    let head = page.lines().next().unwrap();
+    let report = text("human");
+    let head = report.lines().next().unwrap();
     assert!(head.ends_with("--set heartbeat=25ms --set min_acks=100000000"), "{head}");
-    assert!(page.contains("runs_failed"), "{page}");
-    let line = page.lines().find(|l| l.starts_with("  failed  8 vacuous: ")).unwrap();
-    let again = line.split_once(" wavetank ").unwrap().1;
-    let words: Vec<&str> = again.split(' ').collect();
-    let output = command(root(), &words).output().unwrap();
+    assert!(report.contains("runs_failed"), "{report}");
+    let line = report.lines().find(|l| l.starts_with("  failed  8 vacuous: ")).unwrap();
+    let rerun_command = line.split_once(" wavetank ").unwrap().1;
+    let args: Vec<&str> = rerun_command.split(' ').collect();
+    let output = command(root(), &args).output().unwrap();
     assert_eq!(output.status.code(), Some(6), "{line}: {output:?}");
     let object = json_lines(text("json").as_bytes()).remove(0);
     assert_eq!(object["sets"]["min_acks"], "100000000", "{object}");
@@ -230,28 +237,31 @@ fn failed_runs_are_listed_with_a_rerun_command() {
 fn fresh_drops_runs_of_another_build() {
     let out = scratch("study-foreign");
     let one = ["--seeds", "0..1", "--set", "heartbeat=25ms", "election_timeout=1s..2s"];
-    let page = stdout(&study(&out, &one).output().unwrap());
-    assert!(!page.contains('['), "a single seed should have no confidence interval: {page}");
+    let report = stdout(&study(&out, &one).output().unwrap());
+    assert!(!report.contains('['), "a single seed should have no confidence interval: {report}");
     fs::write(out.join("envelope.json"), "{}").unwrap();
     let output = study(&out, &one).output().unwrap();
     assert_eq!(output.status.code(), Some(65), "{output:?}");
     let output = study(&out, &[&one[..], &["--fresh"]].concat()).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains("1 older runs of another build dropped"), "{told}");
-    assert_eq!(stdout(&output), page);
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(message.contains("1 older runs of another build dropped"), "{message}");
+    assert_eq!(stdout(&output), report);
 }
 
 #[test]
 fn list_show_and_explain_cover_studies() {
     let output = command(root(), &["list", "--format", "json"]).output().unwrap();
-    let words: Value = json_lines(stdout(&output).as_bytes()).remove(0);
-    let studies = words["studies"].as_array().unwrap();
-    assert!(studies.iter().any(|s| s["name"] == STUDY && s["title"].is_string()), "{words}");
-    let told = stdout(&command(root(), &["show", STUDY]).output().unwrap());
-    assert!(told.contains("every cell is slow_links_tempt_voters"), "{told}");
-    assert_eq!(told.lines().filter(|l| l.contains("ms..")).count(), 8, "{told}");
-    let told = stdout(&command(root(), &["explain", STUDY]).output().unwrap());
-    assert!(told.contains("   study") && told.contains("sets cluster.config.heartbeat"), "{told}");
+    let listing: Value = json_lines(stdout(&output).as_bytes()).remove(0);
+    let studies = listing["studies"].as_array().unwrap();
+    assert!(studies.iter().any(|s| s["name"] == STUDY && s["title"].is_string()), "{listing}");
+    let message = stdout(&command(root(), &["show", STUDY]).output().unwrap());
+    assert!(message.contains("every cell is slow_links_tempt_voters"), "{message}");
+    assert_eq!(message.lines().filter(|l| l.contains("ms..")).count(), 8, "{message}");
+    let message = stdout(&command(root(), &["explain", STUDY]).output().unwrap());
+    assert!(
+        message.contains("   study") && message.contains("sets cluster.config.heartbeat"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -269,19 +279,19 @@ fn any_key_of_any_scenario_can_be_varied_on_any_profile() {
             .collect()
     };
     // In tens of milliseconds: two round trips, an fsync, and the varied delay.
-    let asked = format!("--vary disk_operation=0ms,10ms --profile {dir}/slow.toml --rtt 15ms");
-    assert_eq!(p50(format!("{dir}/mine.toml {asked}")), [5.0, 6.0]);
+    let options = format!("--vary disk_operation=0ms,10ms --profile {dir}/slow.toml --rtt 15ms");
+    assert_eq!(p50(format!("{dir}/mine.toml {options}")), [5.0, 6.0]);
     let one = "--set heartbeat=25ms --vary election_timeout=200ms..400ms";
-    assert_eq!(p50(format!("{STUDY} --scenario {dir}/mine.toml {one} {asked}")), [5.0, 6.0]);
-    crate::program::refused(&["study", STUDY, "--vary", "hots=3,5"], 64, "hosts");
-    crate::program::refused(&["study", "leader_crash"], 64, "--vary");
-    for twice in [
+    assert_eq!(p50(format!("{STUDY} --scenario {dir}/mine.toml {one} {options}")), [5.0, 6.0]);
+    crate::program::assert_exits_with(&["study", STUDY, "--vary", "hots=3,5"], 64, "hosts");
+    crate::program::assert_exits_with(&["study", "leader_crash"], 64, "--vary");
+    for conflicting in [
         "spawn_logging_fsync --fsync 5ms",
         "leader_crash --rtt 30ms --vary link_latency=1ms..2ms,4ms..5ms",
         "leader_crash --vary heartbeat=25ms,75ms --set cluster.config.heartbeat=50ms",
         "leader_crash --vary heartbeat=25ms,75ms cluster.config.heartbeat=30ms,40ms",
     ] {
-        let line: Vec<&str> = ["study"].into_iter().chain(twice.split(' ')).collect();
-        crate::program::refused(&line, 64, "is set by every cell");
+        let line: Vec<&str> = ["study"].into_iter().chain(conflicting.split(' ')).collect();
+        crate::program::assert_exits_with(&line, 64, "is set by every cell");
     }
 }

@@ -8,7 +8,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-pub fn files(ending: &str) -> Vec<PathBuf> {
+pub fn files(extension: &str) -> Vec<PathBuf> {
     fn walk(dir: &Path, out: &mut Vec<PathBuf>) {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
@@ -21,7 +21,7 @@ pub fn files(ending: &str) -> Vec<PathBuf> {
     }
     let mut out = Vec::new();
     walk(root(), &mut out);
-    out.retain(|p| p.extension().is_some_and(|e| e == ending));
+    out.retain(|p| p.extension().is_some_and(|e| e == extension));
     out.sort();
     out
 }
@@ -30,8 +30,8 @@ fn name(path: &Path) -> String {
     path.strip_prefix(root()).unwrap().display().to_string()
 }
 
-fn report(broken: Vec<String>) {
-    assert!(broken.is_empty(), "\n{}", broken.join("\n"));
+fn assert_no_problems(problems: Vec<String>) {
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
 /// Returns the Rust files under `top` that their parent module does not declare. `crate_root` is a
@@ -40,7 +40,7 @@ fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
     let top = root().join(top);
     let crate_root = top.join(crate_root);
     let tests = top.join("tests");
-    let mut broken = Vec::new();
+    let mut problems = Vec::new();
     for path in files("rs") {
         if !path.starts_with(&top) || path.starts_with(&tests) || path == crate_root {
             continue;
@@ -56,16 +56,16 @@ fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
         };
         let line = format!("mod {};", module.file_stem().unwrap().display());
         if !fs::read_to_string(&parent).is_ok_and(|text| text.contains(&line)) {
-            broken.push(format!("{}: add `{line}` to {}", name(&path), name(&parent)));
+            problems.push(format!("{}: add `{line}` to {}", name(&path), name(&parent)));
         }
     }
-    broken
+    problems
 }
 
 #[test]
 fn every_fault_workload_and_check_file_is_declared() {
     let crates = ["faults", "workloads", "sim/checks"];
-    report(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
+    assert_no_problems(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
 }
 
 /// These crates have one test binary and `autotests = false`, so Cargo would silently skip an undeclared file.
@@ -73,37 +73,37 @@ fn every_fault_workload_and_check_file_is_declared() {
 fn every_test_file_is_compiled() {
     let tests =
         ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
-    let mut broken = undeclared_modules("sim/tests", "main.rs");
+    let mut problems = undeclared_modules("sim/tests", "main.rs");
     // `released_api` is a separate crate.
-    broken.retain(|line| !line.starts_with("sim/tests/released_api/"));
-    broken.extend(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")));
-    report(broken);
+    problems.retain(|line| !line.starts_with("sim/tests/released_api/"));
+    problems.extend(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")));
+    assert_no_problems(problems);
 }
 
 #[test]
 fn no_debug_or_todo_markers_remain() {
-    let words = ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"];
-    let mut broken = Vec::new();
+    let markers = ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"];
+    let mut problems = Vec::new();
     for path in files("rs").into_iter().filter(|p| !p.ends_with("tidy.rs")) {
         let text = fs::read_to_string(&path).unwrap();
         for (i, line) in text.lines().enumerate() {
-            if words.iter().any(|w| line.contains(w)) {
-                broken.push(format!("{}:{}: {}", name(&path), i + 1, line.trim()));
+            if markers.iter().any(|w| line.contains(w)) {
+                problems.push(format!("{}:{}: {}", name(&path), i + 1, line.trim()));
             }
         }
     }
-    report(broken);
+    assert_no_problems(problems);
 }
 
 #[test]
 fn scenarios_keep_hardware_in_profiles() {
-    let mut broken = Vec::new();
+    let mut problems = Vec::new();
     for path in files("toml").into_iter().filter(|p| name(p).starts_with("sim/scenarios/")) {
         let text = fs::read_to_string(&path).unwrap();
         for (i, line) in text.lines().enumerate() {
             let key = line.split('=').next().unwrap_or("").trim();
             if key.starts_with("profile.") || key.starts_with("[profile") {
-                broken.push(format!(
+                problems.push(format!(
                     "{}:{}: hardware constants belong in a profile",
                     name(&path),
                     i + 1
@@ -111,5 +111,5 @@ fn scenarios_keep_hardware_in_profiles() {
             }
         }
     }
-    report(broken);
+    assert_no_problems(problems);
 }

@@ -24,7 +24,7 @@ const PROGRAM: &str = "cargo wavetank ";
 /// The command that runs the tour. It takes no arguments.
 const TOUR: &str = "cargo run --release";
 
-fn failing_page(seed: u64) -> Output {
+fn run_failing_seed(seed: u64) -> Output {
     wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
 }
 
@@ -40,8 +40,8 @@ fn vote_is_forgotten_in_some_seed() {
         let [violation] = &violations[..] else { return false };
         violation["check"] == "one_vote_per_term"
             && violation.to_string().contains("after its power loss")
-            && stdout(&failing_page(seed)).contains("power lost")
-            && recorded::has_calm_start_and_lost_messages(seed)
+            && stdout(&run_failing_seed(seed)).contains("power lost")
+            && recorded::has_stable_start_and_lost_messages(seed)
             && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
     });
     seeds::check_quotes("swarm --seed {} --plant vote_before_fsync", seed);
@@ -50,7 +50,7 @@ fn vote_is_forgotten_in_some_seed() {
 
 #[test]
 fn failure_report_of_an_injected_bug_is_golden() {
-    let output = failing_page(seeds::get("forgotten_vote"));
+    let output = run_failing_seed(seeds::get("forgotten_vote"));
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
         Some((before, _)) => format!("{before}; digest ............\n"),
@@ -67,16 +67,16 @@ fn transcripts_in_the_manual_are_golden() {
     let all: Vec<_> = pages::transcripts(root(), PROGRAM).into_iter().chain(tour).collect();
     assert!(all.len() >= 2);
     for transcript in all {
-        let words: Vec<&str> = transcript.arguments.split_whitespace().collect();
-        let printed = match words[..] {
+        let args: Vec<&str> = transcript.arguments.split_whitespace().collect();
+        let printed = match args[..] {
             // A study takes half a minute, so use its stored output. `update-results --check`
             // verifies that file.
             ["study", name] => {
                 let result = format!("results/studies/{name}.txt");
                 fs::read_to_string(root().join(result)).unwrap()
             }
-            _ if !can_run(&words) => continue,
-            _ => stdout(&wavetank(&words)),
+            _ if !can_run(&args) => continue,
+            _ => stdout(&wavetank(&args)),
         };
         transcript.check(&printed);
     }
@@ -84,9 +84,9 @@ fn transcripts_in_the_manual_are_golden() {
 
 /// Writes the manual's first scenario to `mine.toml`, its name in the manual, in the scratch
 /// directory `dir`. Returns the path.
-fn mine(folder: &str) -> String {
+fn write_first_scenario(dir: &str) -> String {
     let page = fs::read_to_string(root().join("sim/docs/scenarios.md")).unwrap();
-    let path = scratch(folder).join("mine.toml").display().to_string();
+    let path = scratch(dir).join("mine.toml").display().to_string();
     fs::write(&path, pages::blocks(&page, "toml")[0]).unwrap();
     path
 }
@@ -95,15 +95,15 @@ fn mine(folder: &str) -> String {
 /// manual states.
 #[test]
 fn first_scenario_of_the_manual_injects_two_faults() {
-    let path = mine("manual");
-    let page = |sets: &[&str]| {
+    let path = write_first_scenario("manual");
+    let report = |sets: &[&str]| {
         let output = wavetank(&[&["run", &path, "--no-cure"], sets].concat());
         assert!(output.status.success(), "{output:?}");
         stdout(&output)
     };
-    let whole = page(&[]);
-    let early = page(&["--set", "duration=10s"]);
-    assert!(whole.contains("2 faults injected") && !whole.contains("over after"), "{whole}");
+    let full = report(&[]);
+    let early = report(&["--set", "duration=10s"]);
+    assert!(full.contains("2 faults injected") && !full.contains("over after"), "{full}");
     assert!(early.contains("for 60000.000 ms   over after "), "{early}");
 }
 
@@ -112,7 +112,7 @@ fn first_scenario_of_the_manual_injects_two_faults() {
 fn files_in_the_manual_are_accepted() {
     let path = scratch("manual_files").join("mine.toml").display().to_string();
     let out = scratch("manual_study").display().to_string();
-    let mut seen = 0;
+    let mut file_count = 0;
     for (name, page) in pages::all(root()) {
         for block in pages::blocks(&page, "toml") {
             let command: &[&str] = match block {
@@ -123,7 +123,7 @@ fn files_in_the_manual_are_accepted() {
                 }
                 _ => &["show", &path],
             };
-            seen += 1;
+            file_count += 1;
             let program =
                 block.split("\nprogram = [\"").nth(1).and_then(|rest| rest.split('"').next());
             if program
@@ -136,7 +136,7 @@ fn files_in_the_manual_are_accepted() {
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }
-    assert!(seen >= 5, "{seen} files");
+    assert!(file_count >= 5, "{file_count} files");
 }
 
 /// `scenarios.md` documents every key except those of profiles, nodes, workloads and faults, which
@@ -237,32 +237,33 @@ fn commands(text: &str) -> Vec<Vec<String>> {
 /// Commands with these arguments are not run here, because they write to the work tree, need a file
 /// or take minutes. `.ci/run --full` runs `update-results --check`, which reproduces each report,
 /// and other tests cover the rest.
-const ELSEWHERE: [&str; 5] =
+const TESTED_ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
 
 #[test]
 fn every_printed_command_runs() {
-    let story = stdout(&wavetank(&["run", "leader_crash", "--seed", "1"]));
+    let run_report = stdout(&wavetank(&["run", "leader_crash", "--seed", "1"]));
     let failing = fs::read_to_string(root().join("sim/tests/golden/vote_before_fsync.txt"));
     let mut texts: Vec<String> = pages::all(root()).into_iter().map(|(_, page)| page).collect();
-    let printed = [stdout(&wavetank(&["--help"])), stdout(&wavetank(&[])), story];
+    let printed = [stdout(&wavetank(&["--help"])), stdout(&wavetank(&[])), run_report];
     texts.extend(printed.into_iter().chain(failing));
-    let seen: BTreeSet<Vec<String>> = texts.iter().flat_map(|text| commands(text)).collect();
-    assert!(seen.len() >= 20, "{seen:?}");
-    let mine = mine("printed");
-    for mut words in seen {
-        if words.iter().any(|w| ELSEWHERE.contains(&w.as_str())) {
+    let all_commands: BTreeSet<Vec<String>> =
+        texts.iter().flat_map(|text| commands(text)).collect();
+    assert!(all_commands.len() >= 20, "{all_commands:?}");
+    let scenario_path = write_first_scenario("printed");
+    for mut words in all_commands {
+        if words.iter().any(|w| TESTED_ELSEWHERE.contains(&w.as_str())) {
             continue;
         }
         // Run slow commands as printed, with extra options that reduce the work. An invalid name or
         // option is still rejected.
-        let less: &[&str] = match words[0].as_str() {
+        let limits: &[&str] = match words[0].as_str() {
             "plants" => &["--seeds", "0..20", "--budget", "1ns"],
             "calibrate" => &["--rounds", "3"],
             "tune" => &["--seeds", "0..2"],
             _ => &[],
         };
-        words.extend(less.iter().map(|word| (*word).to_string()));
+        words.extend(limits.iter().map(|word| (*word).to_string()));
         if words[0] == "study" && ["timeout_table", "metastorage_apart"].contains(&&*words[1]) {
             // `show` reads a study and its scenario as `study` does.
             words[0] = "show".to_string();
@@ -277,11 +278,12 @@ fn every_printed_command_runs() {
             let out = scratch(&format!("printed-{}", words[1])).display().to_string();
             words.extend(["--out".to_string(), out]);
         }
-        let own = words.iter().map(|word| if word == "mine.toml" { &mine } else { word });
-        let arguments: Vec<&str> = own.map(String::as_str).collect();
+        let substituted =
+            words.iter().map(|word| if word == "mine.toml" { &scenario_path } else { word });
+        let arguments: Vec<&str> = substituted.map(String::as_str).collect();
         let code = wavetank(&arguments).status.code();
         // `diff` exits with 4 if the runs diverge, which is expected here.
-        let fine = match words[0].as_str() {
+        let expected_code = match words[0].as_str() {
             "diff" => Some(4),
             // The 1 ns budget is too short to find any bug.
             "plants" => Some(5),
@@ -292,13 +294,13 @@ fn every_printed_command_runs() {
             "run" if words.iter().any(|w| w == "--plant") => Some(1),
             _ => Some(0),
         };
-        assert_eq!(code, fine, "{PROGRAM}{}", words.join(" "));
+        assert_eq!(code, expected_code, "{PROGRAM}{}", words.join(" "));
     }
 }
 
 /// Returns the scenarios of the tour, as (position, scenario, fix).
-fn storms() -> Vec<(u64, String, String)> {
-    let mut storms = Vec::new();
+fn tour_scenarios() -> Vec<(u64, String, String)> {
+    let mut scenarios = Vec::new();
     let entries = fs::read_dir(root().join("sim/scenarios")).unwrap();
     for path in entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
         let text = fs::read_to_string(&path).unwrap();
@@ -307,16 +309,16 @@ fn storms() -> Vec<(u64, String, String)> {
             line.map(|v| v.trim().trim_matches('"').to_string())
         };
         let name = path.file_stem().unwrap().to_string_lossy().into_owned();
-        if let Some(place) = value("tour") {
-            storms.push((
-                place.parse().unwrap(),
+        if let Some(position) = value("tour") {
+            scenarios.push((
+                position.parse().unwrap(),
                 name,
                 value("cure").expect("every tour scenario has a fix"),
             ));
         }
     }
-    storms.sort();
-    storms
+    scenarios.sort();
+    scenarios
 }
 
 #[test]
@@ -329,30 +331,34 @@ fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
         .filter(|l| l.starts_with("  storm ") || l.starts_with("  cure "))
         .map(|l| l.split_whitespace().take(3).collect())
         .collect();
-    let storms = storms();
-    let pairs = storms.iter().flat_map(|(_, ill, cure)| [("storm", ill), ("cure", cure)]);
+    let scenarios = tour_scenarios();
+    let pairs = scenarios.iter().flat_map(|(_, failing, fix)| [("storm", failing), ("cure", fix)]);
     let expected: Vec<Vec<&str>> =
         pairs.map(|(kind, name)| vec![kind, name.as_str(), "SHOWN"]).collect();
     assert_eq!(rows, expected, "{text}");
     let is_timeline_row = |l: &&str| l.starts_with("    ") || l.starts_with("  ! ");
-    let story = text.lines().skip_while(|l| !l.starts_with("  story ")).skip(1);
+    let timeline = text.lines().skip_while(|l| !l.starts_with("  story ")).skip(1);
     assert_eq!(
-        story.take_while(is_timeline_row).count(),
+        timeline.take_while(is_timeline_row).count(),
         15 + 1,
         "expected 15 lines and a legend\n{text}"
     );
     assert_eq!(commands(&text).len(), 3, "{text}");
     assert!(text.lines().count() <= 46, "{text}");
     assert!(text.lines().all(|l| l.chars().count() <= 110), "{text}");
-    let asked = wavetank(&["tour"]);
-    assert_eq!(text, stdout(&asked), "`tour` should print the same as running without arguments");
+    let explicit = wavetank(&["tour"]);
+    assert_eq!(
+        text,
+        stdout(&explicit),
+        "`tour` should print the same as running without arguments"
+    );
     let lines = json("tour");
-    let told: Vec<(&str, &str)> = lines
+    let actual: Vec<(&str, &str)> = lines
         .iter()
         .map(|l| (l["scenario"].as_str().unwrap(), l["cure"]["scenario"].as_str().unwrap()))
         .collect();
-    let expected: Vec<(&str, &str)> = storms.iter().map(|(_, i, c)| (&i[..], &c[..])).collect();
-    assert_eq!(told, expected);
+    let expected: Vec<(&str, &str)> = scenarios.iter().map(|(_, i, c)| (&i[..], &c[..])).collect();
+    assert_eq!(actual, expected);
 }
 
 #[test]

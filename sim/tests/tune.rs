@@ -4,15 +4,15 @@
 
 use serde_json::Value;
 
-use crate::program::{command, golden, json_lines, refused, run, scratch, wavetank};
+use crate::program::{assert_exits_with, command, golden, json_lines, run, scratch, wavetank};
 use crate::seeds;
 
 /// Runs a small `tune`, and returns its exit code and JSON result.
-fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
+fn run_tune(name: &str, more: &[&str]) -> (Option<i32>, Value) {
     let out = scratch(name).display().to_string();
-    let seeds = more.iter().all(|one| !one.starts_with("--seeds")).then_some("--seeds=0..6");
-    let usual = ["tune", "--rate=20/s", "--format=json", "--out", &out];
-    let output = wavetank(&[&usual, seeds.as_slice(), more].concat());
+    let seeds = more.iter().all(|arg| !arg.starts_with("--seeds")).then_some("--seeds=0..6");
+    let common_args = ["tune", "--rate=20/s", "--format=json", "--out", &out];
+    let output = wavetank(&[&common_args, seeds.as_slice(), more].concat());
     (output.status.code(), json_lines(&output.stdout).pop().unwrap_or_else(|| panic!("{output:?}")))
 }
 
@@ -30,16 +30,17 @@ fn report_is_golden() {
 
 #[test]
 fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
-    let (code, said) = tuned("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
+    let (code, result) =
+        run_tune("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
     assert_eq!(code, Some(0));
-    let best = &said["recommended"];
-    let today = &said["today"];
+    let best = &result["recommended"];
+    let current = &result["today"];
     assert!(best["settings"].as_str().unwrap().ends_with("--election-timeout=3000"), "{best}");
     // The stall is longer than any election timeout that etcd can sample by default.
-    assert_eq!(today["needless_per_month"]["mean"], 4.0);
-    let again = run(today["again"].as_str().unwrap().split_once(" run ").unwrap().1);
-    assert_eq!(again["verdict"], "shown");
-    assert_eq!(again["measures"]["leader_changes"].as_f64(), Some(1.0));
+    assert_eq!(current["needless_per_month"]["mean"], 4.0);
+    let rerun = run(current["again"].as_str().unwrap().split_once(" run ").unwrap().1);
+    assert_eq!(rerun["verdict"], "shown");
+    assert_eq!(rerun["measures"]["leader_changes"].as_f64(), Some(1.0));
 }
 
 /// All hosts pause for longer than any of the current timeouts, and in some seeds the leader is
@@ -50,9 +51,9 @@ fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
     seeds::find("leader_wins_again", (0..120).step_by(6), |first| {
         let mut range = first..first + 6;
         let seeds = format!("--seeds={range:?}");
-        let (_, said) = tuned("tune-again", &[now, "--survive=pause 1s on=each", &seeds]);
-        assert_eq!(said["today"]["lost"]["pause_1"], Value::from_iter(range.clone()));
-        let line = said["today"]["again"].as_str().unwrap().split_once(" run ").unwrap().1;
+        let (_, result) = run_tune("tune-again", &[now, "--survive=pause 1s on=each", &seeds]);
+        assert_eq!(result["today"]["lost"]["pause_1"], Value::from_iter(range.clone()));
+        let line = result["today"]["again"].as_str().unwrap().split_once(" run ").unwrap().1;
         range.any(|seed| {
             let again = run(&line.replace(&format!("--seed {first}"), &format!("--seed {seed}")));
             again["measures"]["leader_changes"].as_f64() == Some(0.0)
@@ -62,48 +63,63 @@ fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
 
 #[test]
 fn consul_survives_a_stall_and_gets_no_figures_from_the_built_in_store() {
-    let (_, said) = tuned(
+    let (_, result) = run_tune(
         "tune-consul",
         &["--for=consul", "--survive=disk_stall 3s", "--survive=link_holds 550ms"],
     );
-    let best = &said["recommended"];
+    let best = &result["recommended"];
     assert_eq!(best["settings"], "performance { raft_multiplier = 2 }");
     assert!(best["no_leader_ms"].is_null() && best["write_p99_ms"].is_null(), "{best}");
-    assert_eq!(said["advised"]["holds"], false);
+    assert_eq!(result["advised"]["holds"], false);
 }
 
 #[test]
 fn nothing_is_recommended_if_no_setting_survives() {
-    let (code, said) =
-        tuned("tune-nothing", &["--for=nomad", "--survive=pause 6s", "--survive=disk_stall 1ms"]);
+    let (code, result) = run_tune(
+        "tune-nothing",
+        &["--for=nomad", "--survive=pause 6s", "--survive=disk_stall 1ms"],
+    );
     assert_eq!(
-        said["troubles"][2]["trouble"], "disk_stall 100ms",
+        result["troubles"][2]["trouble"], "disk_stall 100ms",
         "a milder stall must not replace the default one"
     );
-    assert_eq!((code, &said["recommended"]), (Some(5), &Value::Null));
+    assert_eq!((code, &result["recommended"]), (Some(5), &Value::Null));
 }
 
 #[test]
 fn paced_clients_keep_their_rate_over_a_high_latency_link() {
-    let far = "leader_crash --set link_latency=10ms..10ms chance=0% think=100ms count=600 connects_first=on";
-    let [paced, not] =
-        ["on", "off"].map(|paced| run(&format!("{far} paced={paced}"))["measures"].clone());
-    let of = |measures: &Value, name: &str| measures[name].as_f64().unwrap();
+    let args = "leader_crash --set link_latency=10ms..10ms chance=0% think=100ms count=600 connects_first=on";
+    let [paced, unpaced] =
+        ["on", "off"].map(|paced| run(&format!("{args} paced={paced}"))["measures"].clone());
+    let metric = |metrics: &Value, name: &str| metrics[name].as_f64().unwrap();
     assert!(
-        (95.0..=100.0).contains(&of(&paced, "throughput")) && of(&not, "throughput") < 72.0,
-        "{paced} {not}"
+        (95.0..=100.0).contains(&metric(&paced, "throughput"))
+            && metric(&unpaced, "throughput") < 72.0,
+        "{paced} {unpaced}"
     );
-    assert!(of(&paced, "write_p99") < 80.0, "no write should wait for a session: {paced}");
+    assert!(metric(&paced, "write_p99") < 80.0, "no write should wait for a session: {paced}");
 }
 
 #[test]
 fn invalid_arguments_are_rejected() {
     let out = scratch("tune-wrong").display().to_string();
-    refused(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
-    refused(&["tune", "--for", "etcd", "--value", "2MB"], 64, "etcd takes 1536KiB at most");
-    refused(&["tune", "--out", &out, "--survive", "pause 5s on=there"], 64, "strikes nobody");
-    refused(&["tune", "--out", &out, "--survive", "link_holds 1s on=each"], 64, "no others");
-    refused(&["tune", "--rtt", "30"], 64, "30ms");
-    refused(&["tune", "--rtt", "2s"], 64, "450ms at most");
-    refused(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");
+    assert_exits_with(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
+    assert_exits_with(
+        &["tune", "--for", "etcd", "--value", "2MB"],
+        64,
+        "etcd takes 1536KiB at most",
+    );
+    assert_exits_with(
+        &["tune", "--out", &out, "--survive", "pause 5s on=there"],
+        64,
+        "strikes nobody",
+    );
+    assert_exits_with(
+        &["tune", "--out", &out, "--survive", "link_holds 1s on=each"],
+        64,
+        "no others",
+    );
+    assert_exits_with(&["tune", "--rtt", "30"], 64, "30ms");
+    assert_exits_with(&["tune", "--rtt", "2s"], 64, "450ms at most");
+    assert_exits_with(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");
 }

@@ -6,7 +6,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{json, refused, run, scratch, wavetank};
+use crate::program::{assert_exits_with, json, run, scratch, wavetank};
 
 const STORE: &str = "[cluster]\nnode = 'store'\nhosts = 3\n\
                      [[workload]]\nkind = 'kv_write'\nclients = 1\nvalue = '1KB'\nthink = '20ms'\n";
@@ -24,7 +24,7 @@ fn scenario(name: &str, tables: &[&str]) -> String {
 
 /// Asserts that the scenario passes unchanged, and is vacuous with each of the `--set` arguments in
 /// `changes`.
-fn vacuous_with(path: &str, changes: &[&str]) {
+fn assert_vacuous_with(path: &str, changes: &[&str]) {
     assert_eq!(run(path)["verdict"], "pass", "{path}");
     for change in changes {
         assert_eq!(run(&format!("{path} --set {change}"))["verdict"], "vacuous", "{change}");
@@ -44,20 +44,20 @@ fn consumers_that_read_nothing_are_vacuous() {
     for kind in ["kafka_group", "kafka_consumer"] {
         let readers = format!("[[workload]]\nkind = '{kind}'\ntopic = 'orders'\n");
         let path = scenario(kind, &[BROKER, &readers]);
-        vacuous_with(&path, &["workload.1.topic=ordres"]);
+        assert_vacuous_with(&path, &["workload.1.topic=ordres"]);
         let output = wavetank(&["run", &path, "--set", "workload.1.topic=ordres"]);
         assert_eq!(output.status.code(), Some(6));
         // Consumers that are starved by faults do not make the run vacuous, but a topic that no
         // workload writes to does.
         let starved = scenario(kind, &[BROKER, &readers, "stagger = '1h'\n", OUTAGE]);
-        vacuous_with(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
+        assert_vacuous_with(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
     }
 }
 
 #[test]
 fn busy_workload_does_not_hide_an_idle_one() {
     let second = "[[workload]]\nkind = 'kafka_async'\ntopic = 'events'\nrate = 10\nreplicas = 1\n";
-    vacuous_with(&scenario("producers", &[BROKER, second]), &["workload.1.replicas=3"]);
+    assert_vacuous_with(&scenario("producers", &[BROKER, second]), &["workload.1.replicas=3"]);
     for kind in ["kv_write", "kv_mixed", "await_leader"] {
         let misplaced = scenario(kind, &[BROKER, &format!("[[workload]]\nkind = '{kind}'\n")]);
         assert_eq!(run(&misplaced)["verdict"], "vacuous", "{kind}");
@@ -73,9 +73,9 @@ fn operation_that_cannot_take_effect_is_vacuous() {
         "workload.1.act=transfer",
         "workload.1.member=n2",
     ];
-    vacuous_with(&scenario("operate", &[STORE, add]), &never);
+    assert_vacuous_with(&scenario("operate", &[STORE, add]), &never);
     let changes = "[[workload]]\nkind = 'reconfigure'\nleast = 2\n";
-    vacuous_with(&scenario("reconfigure", &[STORE, changes]), &["workload.1.least=3"]);
+    assert_vacuous_with(&scenario("reconfigure", &[STORE, changes]), &["workload.1.least=3"]);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn operation_starved_by_faults_is_not_vacuous() {
 #[test]
 fn check_with_nothing_to_check_is_vacuous() {
     let once = "idempotent = 'on'\n[check]\nalways = ['acked_never_lost', 'idempotent_once']\n";
-    vacuous_with(&scenario("idempotent", &[BROKER, once]), &["workload.0.idempotent=off"]);
+    assert_vacuous_with(&scenario("idempotent", &[BROKER, once]), &["workload.0.idempotent=off"]);
     for (name, node, more) in [
         ("goodput_back(50%)", STORE, ""),
         (
@@ -99,7 +99,7 @@ fn check_with_nothing_to_check_is_vacuous() {
         ),
     ] {
         let check = format!("[check]\neventually = ['{name}']\n");
-        vacuous_with(
+        assert_vacuous_with(
             &scenario("recovery", &["recovery = '4s'\n", node, more, &check]),
             &["recovery=0s"],
         );
@@ -111,19 +111,19 @@ fn rows_that_are_never_read_back_are_vacuous() {
     let grid = "[cluster]\nnode = 'grid'\nhosts = 3\n\
                 [[workload]]\nkind = 'data_streamer'\npage = 100\nrows = 2000\n";
     let path = scenario("rows", &[grid]);
-    let whole = run(&format!("{path} --set duration=60s"));
-    assert_eq!((&whole["verdict"], metric(&whole, "rows_acked")), (&"pass".into(), 2000.0));
-    assert_eq!(metric(&whole, "rows_unacked"), 0.0);
-    let cut = run(&format!("{path} --set workload.0.rows=100000000"));
-    assert_eq!(cut["verdict"], "vacuous");
-    assert!(metric(&cut, "rows_acked") > 0.0, "{cut}");
+    let complete = run(&format!("{path} --set duration=60s"));
+    assert_eq!((&complete["verdict"], metric(&complete, "rows_acked")), (&"pass".into(), 2000.0));
+    assert_eq!(metric(&complete, "rows_unacked"), 0.0);
+    let unfinished = run(&format!("{path} --set workload.0.rows=100000000"));
+    assert_eq!(unfinished["verdict"], "vacuous");
+    assert!(metric(&unfinished, "rows_acked") > 0.0, "{unfinished}");
 }
 
 #[test]
 fn trigger_on_an_event_of_another_node_kind_is_rejected() {
     let fault = |event| format!("[[fault]]\nkind = 'crash'\nwhen = {{ event = '{event}' }}\n");
     let path = scenario("trigger", &[STORE, &fault("isr_changed")]);
-    refused(&["run", &path], 65, "`store` nodes record: ");
+    assert_exits_with(&["run", &path], 65, "`store` nodes record: ");
     // A workload's clients emit their events with any kind of node.
     let clients = BROKER.replace("broker", "store");
     let path = scenario("trigger", &[&clients, &fault("records_told")]);
@@ -149,13 +149,13 @@ fn every_record_is_in_exactly_one_count() {
     let queued = run(&format!("{path} --set fault.0.lasts=9s workload.0.timeout=30s"));
     assert!(sum(&queued, &counts) == 250.0 && metric(&queued, counts[2]) >= 100.0, "{queued}");
     // Closed loops: each thread or worker has exactly one send outstanding when the load ends.
-    for (load, outstanding) in [
+    for (workload, outstanding) in [
         ("kind = 'kafka_sync'\nthreads = 4\nthink = '20ms'", 4.0),
         ("kind = 'kafka_worker_pool'\nworkers = 1\npartitions = 1\nrecords = 10", 10.0),
     ] {
-        let tables = format!("[cluster]\nnode = 'broker'\nhosts = 1\n[[workload]]\n{load}\n");
+        let tables = format!("[cluster]\nnode = 'broker'\nhosts = 1\n[[workload]]\n{workload}\n");
         let stuck = run(&scenario("records", &[&tables, &OUTAGE.replace("2s", "9s")]));
-        assert_eq!(metric(&stuck, "records_unfinished"), outstanding, "{load}");
+        assert_eq!(metric(&stuck, "records_unfinished"), outstanding, "{workload}");
     }
 }
 
@@ -182,10 +182,10 @@ fn seed_list_with_an_unknown_scenario_is_rejected() {
     let list = path.replace("tiny.toml", "seeds");
     let sweep = ["sweep", &path, "--seeds-from", &list, "--shard", "1/2"];
     fs::write(&list, "3 tniy\n").expect("a scratch file");
-    refused(&sweep, 65, ":1: no scenario `tniy`; did you mean `tiny`");
+    assert_exits_with(&sweep, 65, ":1: no scenario `tniy`; did you mean `tiny`");
     for text in ["", "3 swarm\n", "3 tiny\n4 swarm\n"] {
         fs::write(&list, text).expect("a scratch file");
-        refused(&sweep, 0, "no seed to run");
+        assert_exits_with(&sweep, 0, "no seed to run");
     }
 }
 

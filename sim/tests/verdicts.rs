@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::program::{json, scratch, wavetank};
 
-const PLAIN: &str = r#"title = "A store of three"
+const BASE: &str = r#"title = "A store of three"
 profile = "ssd_lan"
 duration = "4s"
 
@@ -33,9 +33,9 @@ seeds = 4
 "#;
 
 /// Writes the base scenario with `replacements` applied and `more` appended. Returns its path.
-fn scenario(name: &str, sets: &[(&str, &str)], more: &str) -> PathBuf {
-    let mut text = PLAIN.to_string();
-    for (old, new) in sets {
+fn scenario(name: &str, replacements: &[(&str, &str)], more: &str) -> PathBuf {
+    let mut text = BASE.to_string();
+    for (old, new) in replacements {
         assert!(text.contains(old), "{old}");
         text = text.replace(old, new);
     }
@@ -53,7 +53,7 @@ fn sweep(path: &Path, seeds: &str) -> (Vec<Value>, Value) {
     (lines, summary)
 }
 
-fn page(path: &Path) -> String {
+fn run_report(path: &Path) -> String {
     let output = wavetank(&["run", &path.display().to_string()]);
     String::from_utf8(output.stdout).expect("UTF-8")
 }
@@ -61,9 +61,9 @@ fn page(path: &Path) -> String {
 /// A node that has lost data never converges, so the liveness violation is detected first.
 #[test]
 fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
-    let forgetful = "election_timeout = \"150ms..300ms\"\nack_waits_flush = \"off\"\n\
+    let no_fsync = "election_timeout = \"150ms..300ms\"\nack_waits_flush = \"off\"\n\
                      flush_interval = \"2min\"";
-    let sets = [("election_timeout = \"150ms..300ms\"", forgetful), ("100000", "60")];
+    let sets = [("election_timeout = \"150ms..300ms\"", no_fsync), ("100000", "60")];
     let check = "[check]\nalways = [\"acked_durable\"]\neventually = [\"converged\"]\n";
     let (runs, summary) = sweep(&scenario("loss", &sets, check), "0..12");
     let failed: Vec<&Value> = runs.iter().filter(|run| run["verdict"] == "fail").collect();
@@ -72,8 +72,12 @@ fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
         assert_eq!(run["class"], "safety", "{run}");
         assert_eq!(run["violations"][0]["check"], "acked_durable", "{run}");
     }
-    let late = |run: &&&Value| run["violations"].as_array().is_some_and(|all| all.len() > 1);
-    assert!(failed.iter().filter(late).count() > 0, "no seed also had a liveness violation");
+    let has_several_violations =
+        |run: &&&Value| run["violations"].as_array().is_some_and(|all| all.len() > 1);
+    assert!(
+        failed.iter().filter(has_several_violations).count() > 0,
+        "no seed also had a liveness violation"
+    );
     assert_eq!(summary["exit"], 1);
 }
 
@@ -82,7 +86,7 @@ fn faults_without_effect_fail_a_sweep_with_a_reason() {
     let wiped = "[[fault]]\nkind = \"disk_wiped\"\non = \"n2\"\nwhen = \"500ms\"\nlasts = \"100ms\"\n\
                  [check]\nalways = [\"election_safety\"]\n";
     let spared = scenario("spared", &[], wiped);
-    let text = page(&spared);
+    let text = run_report(&spared);
     let why = "no fault had an effect: [tolerates] spares n2 (forgets = 0)";
     assert!(text.contains(&format!("PASS\n  {why}\n  1 check held\n")), "{text}");
     assert!(text.contains("1 fired, 1 in vain") && text.contains("in vain: [tolerates]"), "{text}");
@@ -97,23 +101,24 @@ fn faults_without_effect_fail_a_sweep_with_a_reason() {
         0,
         "three seeds are too few to report ineffective faults"
     );
-    let struck = scenario("struck", &[], &format!("{wiped}[tolerates]\nforgets = 1\n"));
-    let (runs, summary) = sweep(&struck, "0..4");
+    let effective = scenario("struck", &[], &format!("{wiped}[tolerates]\nforgets = 1\n"));
+    let (runs, summary) = sweep(&effective, "0..4");
     assert!(runs.iter().all(|run| run["idle"] == Value::Array(Vec::new())), "{summary}");
     assert_eq!(summary["exit"], 0);
 }
 
 #[test]
 fn partitioned_candidate_does_not_count_as_leaderless_time() {
-    let alone = ("[cluster.config]", "[cluster.config]\npre_vote = \"off\"");
-    let cut = |on: &str| {
+    let no_pre_vote = ("[cluster.config]", "[cluster.config]\npre_vote = \"off\"");
+    let partition = |on: &str| {
         format!(
             "[[fault]]\nkind = \"network_partition\"\non = \"{on}\"\nwhen = \"500ms\"\n\
              [check]\nalways = [\"election_safety\"]\n"
         )
     };
     let total = |run: &Value| run["measures"]["no_leader_total"].as_f64().expect("a time");
-    let (follower, _) = sweep(&scenario("follower", &[alone], &cut("follower")), "0..8");
+    let (follower, _) =
+        sweep(&scenario("follower", &[no_pre_vote], &partition("follower")), "0..8");
     for run in &follower {
         assert!(
             run["measures"]["elections"].as_f64() > Some(5.0),
@@ -123,7 +128,7 @@ fn partitioned_candidate_does_not_count_as_leaderless_time() {
         // another election.
         assert!(total(run) < 1_750.0, "{} ms of 3500 without a leader", total(run));
     }
-    let (leader, _) = sweep(&scenario("leader", &[alone], &cut("leader")), "0..4");
+    let (leader, _) = sweep(&scenario("leader", &[no_pre_vote], &partition("leader")), "0..4");
     assert!(
         leader.iter().all(|run| total(run) > 100.0),
         "a partitioned leader should count as no leader"
@@ -143,8 +148,8 @@ fn client_outage_is_measured_for_any_cause() {
         let (runs, _) = sweep(&scenario(kind, &[], &outage(kind)), "0..4");
         assert!(runs.iter().all(|run| longest(run) > 1_950.0), "{kind}: {}", longest(&runs[0]));
     }
-    let (calm, _) = sweep(&scenario("calm", &[], ""), "0..4");
-    assert!(calm.iter().all(|run| longest(run) < 500.0), "{}", longest(&calm[0]));
+    let (fault_free, _) = sweep(&scenario("calm", &[], ""), "0..4");
+    assert!(fault_free.iter().all(|run| longest(run) < 500.0), "{}", longest(&fault_free[0]));
 }
 
 #[test]
@@ -152,13 +157,13 @@ fn scenario_without_checks_gets_the_defaults_of_its_node() {
     let bare = scenario("bare", &[("4s", "1s")], "");
     let shown = wavetank(&["show", &bare.display().to_string()]);
     let shown = String::from_utf8(shown.stdout).expect("UTF-8");
-    let own = shown.lines().filter(|line| line.ends_with("default of store"));
-    let keys: Vec<&str> = own.filter_map(|line| line.split_whitespace().next()).collect();
+    let defaults = shown.lines().filter(|line| line.ends_with("default of store"));
+    let keys: Vec<&str> = defaults.filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(keys, ["check.always", "check.eventually"], "{shown}");
-    let text = page(&bare);
+    let text = run_report(&bare);
     assert!(text.contains(" read back, 0 faults injected\n  7 checks held\n"), "{text}");
     let none = scenario("none", &[("4s", "1s")], "[check]\nalways = []\n");
-    let text = page(&none);
+    let text = run_report(&none);
     assert!(
         text.contains("PASS\n  0 faults injected\n  no check is enabled, so nothing could fail"),
         "{text}"
@@ -175,10 +180,13 @@ fn records_lost_to_permitted_faults_are_counted() {
     assert_eq!(run["measures"]["records_excused"], excused["count"].as_f64().expect("a count"));
     let text = excused["text"].as_str().expect("a sentence");
     assert!(text.contains("a replica led that was not in sync"), "{text}");
-    let mut words: Vec<&str> = line.split(' ').collect();
-    words.extend(["--set", "check.min_acks=1000000000"]);
-    let page = String::from_utf8(wavetank(&words).stdout).expect("UTF-8");
-    assert!(page.contains("VACUOUS\n  acked_never_lost: acknowledged records did not"), "{page}");
+    let mut args: Vec<&str> = line.split(' ').collect();
+    args.extend(["--set", "check.min_acks=1000000000"]);
+    let stdout = String::from_utf8(wavetank(&args).stdout).expect("UTF-8");
+    assert!(
+        stdout.contains("VACUOUS\n  acked_never_lost: acknowledged records did not"),
+        "{stdout}"
+    );
 }
 
 #[test]

@@ -23,11 +23,11 @@ fn deterministic_node_verifies() {
 
 #[test]
 fn every_source_of_nondeterminism_is_found() {
-    for plant in ["leak_hashmap", "leak_address", "leak_static"] {
-        let output = leaky(&["--plant", plant]);
+    for bug in ["leak_hashmap", "leak_address", "leak_static"] {
+        let output = leaky(&["--plant", bug]);
         let text = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(4), "{plant}: {output:?}");
-        assert!(text.contains("NOT DETERMINISTIC"), "{plant}: {text}");
+        assert_eq!(output.status.code(), Some(4), "{bug}: {output:?}");
+        assert!(text.contains("NOT DETERMINISTIC"), "{bug}: {text}");
     }
 }
 

@@ -6,33 +6,35 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::Place;
-use broker::client::{Cluster, Codec, Consumer, Fetched, Options, Patience, Producer, Unread};
+use broker::PartitionId;
+use broker::client::{
+    Cluster, Codec, Consumer, FetchOptions, Fetched, Options, Producer, ReadError,
+};
 use broker::event::RecordEvent;
 use bytes::Bytes;
 use host::settings::{Field, Settings, Text, Word as Choice};
 use host::unit::Size;
-use host::{Mono, Thread, Until};
+use host::{CancelOnDrop, Mono, Thread};
 use seed::workload::{Client, Load, Workload};
 use tokio::sync::mpsc;
 
 use crate::broker::kafka_content::pool;
-use crate::broker::kafka_records::{Voice, Written, record};
+use crate::broker::kafka_records::{BatchRecorder, SharedTopicWrites, emit_reads};
 use crate::common::per_run::PerRun;
 use crate::common::values::{self, Content};
 
 /// The name of the thread that serves a client's connections.
-pub(crate) const IO: &str = "client";
+pub(crate) const IO_THREAD: &str = "client";
 /// The base of record timestamps: 2026-01-01, in ms since the Unix epoch.
-const SOME_DAY: i64 = 1_767_225_600_000;
+const BASE_TIMESTAMP_MS: i64 = 1_767_225_600_000;
 /// The timeout for creating a topic.
-const CREATION: Duration = Duration::from_secs(60);
+const CREATE_TOPIC_TIMEOUT: Duration = Duration::from_secs(60);
 /// During the read-back, a partition counts as unreadable if it returns nothing for this long.
-pub(crate) const UNREADABLE: Duration = Duration::from_secs(8);
+pub(crate) const READ_BACK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The pause before a failed topic creation is retried.
-const UNMADE: Duration = Duration::from_millis(100);
+const CREATE_TOPIC_BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum simulated time that a client spends per record, even if it never has to wait.
-pub(crate) const LEAST: Duration = Duration::from_micros(1);
+pub(crate) const MIN_TIME_PER_RECORD: Duration = Duration::from_micros(1);
 
 host::settings! {
     /// How a record's partition is chosen.
@@ -96,12 +98,12 @@ host::settings! {
 
 /// A workload's own parameters combined with the common ones, exposed as one flat list.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct With<A> {
+pub(crate) struct WithCommon<A> {
     pub(crate) own: A,
     pub(crate) common: Common,
 }
 
-impl<A: Settings> Settings for With<A> {
+impl<A: Settings> Settings for WithCommon<A> {
     fn fields() -> Vec<Field> {
         let mut fields = Common::fields();
         fields.extend(A::fields());
@@ -121,9 +123,10 @@ impl<A: Settings> Settings for With<A> {
 }
 
 /// Checks that `name` is a valid topic name.
-pub(crate) fn good_topic(name: &str) -> Result<(), String> {
-    let good = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if name.is_empty() || name.len() > 200 || !name.chars().all(good) || name.starts_with('.') {
+pub(crate) fn validate_topic_name(name: &str) -> Result<(), String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.is_empty() || name.len() > 200 || !name.chars().all(is_allowed) || name.starts_with('.')
+    {
         return Err(format!(
             "invalid topic name `{name}`; use 1 to 200 letters, digits, `.`, `_` or `-`, and do \
              not start with a dot"
@@ -136,7 +139,7 @@ impl Common {
     /// Checks the constraints that the range of a single parameter cannot express.
     pub(crate) fn validate(&self) -> Result<(), String> {
         values::sizes(self.value, self.value_max)?;
-        good_topic(&self.topic.0)?;
+        validate_topic_name(&self.topic.0)?;
         if self.idempotent && self.acks != Acks::All {
             return Err("idempotent producers need `acks = \"all\"`".into());
         }
@@ -182,28 +185,28 @@ impl Common {
     /// Returns the thread that runs a client's application code. With an interpreter lock it is
     /// separate from the I/O thread, because connections wait for brokers and not for the lock.
     pub(crate) fn thread(&self, client: &Client) -> Thread {
-        client.host.thread(if self.interpreted() { "interpreter" } else { IO })
+        client.host.thread(if self.has_interpreter_lock() { "interpreter" } else { IO_THREAD })
     }
 
     /// Whether a client's threads share an interpreter lock.
-    pub(crate) fn interpreted(&self) -> bool {
+    pub(crate) fn has_interpreter_lock(&self) -> bool {
         self.interpreter
     }
 
-    fn place(&self, partition: u32) -> Place {
-        Place::new(&self.topic.0, partition)
+    fn topic_partition(&self, partition: u32) -> PartitionId {
+        PartitionId::new(&self.topic.0, partition)
     }
 
     /// Connects a client to the cluster, creates the topic, and waits until it exists.
-    pub(crate) async fn reach(&self, client: &Client) -> Cluster {
-        let thread = client.host.thread(IO);
+    pub(crate) async fn connect(&self, client: &Client) -> Cluster {
+        let thread = client.host.thread(IO_THREAD);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
         let topic = &self.topic.0;
         let partitions = self.partitions as u32;
         let replicas = if self.replicas == 0 { -1 } else { self.replicas as i16 };
-        while cluster.create(topic, partitions, replicas, CREATION).await.is_err() {
+        while cluster.create(topic, partitions, replicas, CREATE_TOPIC_TIMEOUT).await.is_err() {
             // Too few brokers may be up yet.
-            client.host.clock().sleep(UNMADE).await;
+            client.host.clock().sleep(CREATE_TOPIC_BACKOFF).await;
         }
         cluster.topic(topic).await;
         cluster
@@ -212,7 +215,7 @@ impl Common {
 
 /// A producer and its lane index for each partition of the topic.
 #[derive(Clone)]
-pub(crate) struct Made {
+pub(crate) struct TopicProducer {
     pub(crate) producer: Arc<Producer>,
     pub(crate) lanes: Arc<Vec<usize>>,
 }
@@ -224,9 +227,9 @@ impl Common {
         client: &Client,
         cluster: &Cluster,
         (producer, producers): (u64, u64),
-        written: &Written,
-    ) -> Made {
-        let thread = client.host.thread(IO);
+        written: &SharedTopicWrites,
+    ) -> TopicProducer {
+        let thread = client.host.thread(IO_THREAD);
         self.producer_on((client, thread), cluster, (producer, producers), written, self.options())
     }
 
@@ -236,45 +239,46 @@ impl Common {
         (client, thread): (&Client, Thread),
         cluster: &Cluster,
         (producer, producers): (u64, u64),
-        written: &Written,
+        written: &SharedTopicWrites,
         options: Options,
-    ) -> Made {
+    ) -> TopicProducer {
         let acks = options.acks;
         let idempotent = options.idempotent;
         let client = client.clone();
         let written = written.clone();
         let kind = self.content;
         let host = client.host.clone();
-        let voice = Voice { client, producer, producers, written, kind, acks, idempotent };
-        let producer = Producer::new(&host, thread, cluster, options, Arc::new(voice));
+        let recorder =
+            BatchRecorder { client, producer, producers, written, kind, acks, idempotent };
+        let producer = Producer::new(&host, thread, cluster, options, Arc::new(recorder));
         // Another client may have created the topic with fewer partitions.
         let partitions = cluster.partitions(&self.topic.0).unwrap_or(u32::MAX);
-        let places = (0..partitions.min(self.partitions as u32)).map(|at| self.place(at));
+        let places = (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
         let lanes = places.map(|place| producer.lane(&place)).collect();
-        Made { producer: Arc::new(producer), lanes: Arc::new(lanes) }
+        TopicProducer { producer: Arc::new(producer), lanes: Arc::new(lanes) }
     }
 }
 
 /// Spawns each future as a task on `thread` and waits for all of them.
-pub(crate) async fn side_by_side<F: Future<Output = ()> + Send + 'static>(
+pub(crate) async fn join_on_thread<F: Future<Output = ()> + Send + 'static>(
     thread: &Thread,
-    what: &'static str,
-    all: impl Iterator<Item = F>,
+    task_name: &'static str,
+    futures: impl Iterator<Item = F>,
 ) {
-    each_on_its_own(what, all.map(|one| (thread.clone(), one))).await;
+    join_on_threads(task_name, futures.map(|future| (thread.clone(), future))).await;
 }
 
 /// Spawns each future as a task on the thread it is paired with, and waits for all of them.
-pub(crate) async fn each_on_its_own<F: Future<Output = ()> + Send + 'static>(
-    what: &'static str,
-    all: impl Iterator<Item = (Thread, F)>,
+pub(crate) async fn join_on_threads<F: Future<Output = ()> + Send + 'static>(
+    task_name: &'static str,
+    futures: impl Iterator<Item = (Thread, F)>,
 ) {
     let (ended, mut all_ended) = mpsc::unbounded_channel::<()>();
-    let mut until = Until(Vec::new());
-    for (thread, one) in all {
+    let mut tasks = CancelOnDrop(Vec::new());
+    for (thread, future) in futures {
         let ended = ended.clone();
-        until.0.push(thread.spawn(what, async move {
-            one.await;
+        tasks.0.push(thread.spawn(task_name, async move {
+            future.await;
             drop(ended);
         }));
     }
@@ -284,24 +288,24 @@ pub(crate) async fn each_on_its_own<F: Future<Output = ()> + Send + 'static>(
 }
 
 /// The per-run state of a producer workload.
-pub(crate) struct Produces<A> {
-    pub(crate) params: With<A>,
+pub(crate) struct ProducerLoad<A> {
+    pub(crate) params: WithCommon<A>,
     pub(crate) kind: Content,
     pub(crate) pool: Bytes,
-    pub(crate) written: Written,
+    pub(crate) written: SharedTopicWrites,
 }
 
 /// Builds a producer workload from its parameters.
-pub(crate) fn produces<A: Settings>(params: With<A>) -> impl Workload
+pub(crate) fn producer_workload<A: Settings>(params: WithCommon<A>) -> impl Workload
 where
-    Produces<A>: Load,
+    ProducerLoad<A>: Load,
 {
     let clients = params.common.clients;
     let kind = params.common.content;
     let start = move || {
         let params = params.clone();
         let pool = pool(kind);
-        Produces { params, kind, pool, written: Written::default() }
+        ProducerLoad { params, kind, pool, written: SharedTopicWrites::default() }
     };
     PerRun { clients, start }
 }
@@ -309,13 +313,13 @@ where
 /// Returns the timestamp of a record submitted at `now`, in ms since the Unix epoch. It is
 /// monotonic time added to a fixed date, so that a run's events do not depend on the real date.
 pub(crate) fn time_ms(now: Mono) -> i64 {
-    SOME_DAY + (now.0 / 1_000_000) as i64
+    BASE_TIMESTAMP_MS + (now.0 / 1_000_000) as i64
 }
 
 impl Common {
     /// Returns the reason why the producers tested nothing, if none of their records was
     /// acknowledged.
-    pub(crate) fn untested(&self, written: &Written) -> Option<String> {
+    pub(crate) fn untested(&self, written: &SharedTopicWrites) -> Option<String> {
         let topic = &self.topic.0;
         let sent = written.partitions.load(Ordering::Relaxed) != 0;
         if !sent && written.too_few_brokers.load(Ordering::Relaxed) {
@@ -330,7 +334,7 @@ impl Common {
 
     /// Registers the start of a producer's workload, for [`Common::untested`] and for the topic's
     /// consumers.
-    pub(crate) fn declare(&self, client: &Client, written: &Written) {
+    pub(crate) fn declare(&self, client: &Client, written: &SharedTopicWrites) {
         client.declare_topic(&self.topic.0);
         written.progress.start(client);
         let too_few = self.replicas > client.members.all.len() as u64;
@@ -339,31 +343,31 @@ impl Common {
 
     /// Reads back all partitions that the workload wrote to, concurrently. Each read gives up after
     /// `READ_BACK_TIMEOUT` without progress. Only the first client reads.
-    pub(crate) async fn read_back(&self, client: &Client, written: &Written) {
+    pub(crate) async fn read_back(&self, client: &Client, written: &SharedTopicWrites) {
         if client.index > 0 {
             return;
         }
-        let thread = client.host.thread(IO);
+        let thread = client.host.thread(IO_THREAD);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
         let written = written.partitions.load(Ordering::Relaxed);
-        let back = |partition| {
-            let consumer = Consumer::new(&client.host, &thread, &cluster, Patience::default());
+        let read_partition = |partition| {
+            let consumer = Consumer::new(&client.host, &thread, &cluster, FetchOptions::default());
             let client = client.clone();
-            let place = self.place(partition);
+            let place = self.topic_partition(partition);
             async move {
-                let sink = |fetched: Fetched<'_>| record(&client, &fetched, true);
-                match consumer.read_all(&place, UNREADABLE, sink).await {
+                let sink = |fetched: Fetched<'_>| emit_reads(&client, &fetched, true);
+                match consumer.read_all(&place, READ_BACK_TIMEOUT, sink).await {
                     Ok((start, end)) => {
                         client.host.emit(RecordEvent::ReadAll { place, start, end });
                     }
-                    Err(Unread::Late(_) | Unread::Damaged) => {
+                    Err(ReadError::Late(_) | ReadError::Damaged) => {
                         client.host.emit(RecordEvent::ReadAllFailed { place });
                     }
                 }
             }
         };
         let partitions = (0..64).filter(|at| written & 1 << at != 0);
-        side_by_side(&thread, "read_back", partitions.map(back)).await;
+        join_on_thread(&thread, "read_back", partitions.map(read_partition)).await;
     }
 }
 
@@ -393,8 +397,8 @@ mod tests {
     #[test]
     fn combined_parameters_have_no_duplicate_names() {
         for fields in [
-            With::<crate::broker::kafka_async::Params>::fields(),
-            With::<crate::broker::kafka_sync::Params>::fields(),
+            WithCommon::<crate::broker::kafka_async::Params>::fields(),
+            WithCommon::<crate::broker::kafka_sync::Params>::fields(),
         ] {
             let mut names: Vec<&str> = fields.iter().map(|f| f.name).collect();
             names.sort_unstable();

@@ -18,11 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::{Span, nanos};
-use host::{Mono, Rng, Thread, Until, Work};
+use host::{CancelOnDrop, Mono, Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::broker::kafka::{self, LEAST, Made, Partitioner, Produces, With};
-use crate::broker::kafka_records::{self, HEAD, number, writer};
+use crate::broker::kafka::{
+    self, MIN_TIME_PER_RECORD, Partitioner, ProducerLoad, TopicProducer, WithCommon,
+};
+use crate::broker::kafka_records::{self, HEADER_LEN, number, writer};
 use crate::common::timing;
 
 /// The number of records per burst when `rate` is 0.
@@ -46,17 +48,17 @@ host::settings! {
 pub const ABOUT: &str = "Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
      batches.";
 
-pub fn make(params: With<Params>) -> Result<impl Workload, String> {
+pub fn make(params: WithCommon<Params>) -> Result<impl Workload, String> {
     params.common.validate()?;
-    let most = params.common.sizes().1;
-    if most > params.common.buffer_memory.0 {
+    let max_value_size = params.common.sizes().1;
+    if max_value_size > params.common.buffer_memory.0 {
         return Err("`buffer_memory` must hold at least one value".into());
     }
-    Ok(kafka::produces(params))
+    Ok(kafka::producer_workload(params))
 }
 
 /// The schedule on which one client submits its records.
-struct Pace {
+struct Schedule {
     /// Records per second across all clients.
     rate: u64,
     clients: u64,
@@ -67,116 +69,122 @@ struct Pace {
     began: Mono,
 }
 
-impl Pace {
+impl Schedule {
     /// Returns how many records this client must have submitted by the end of burst number `bursts`
     /// (0-based), and when that burst is due.
     fn due(&self, bursts: u64) -> (u64, Mono) {
-        let most = self.count.unwrap_or(u64::MAX);
+        let limit = self.count.unwrap_or(u64::MAX);
         if self.rate == 0 {
-            return ((bursts + 1).saturating_mul(BURST).min(most), self.began);
+            return ((bursts + 1).saturating_mul(BURST).min(limit), self.began);
         }
         // Records are assigned to clients round-robin, so that even a low rate is spread across
         // them.
-        let passed = u128::from(nanos(self.tick)) * u128::from(bursts + 1);
-        let all = u64::try_from(passed * u128::from(self.rate) / 1_000_000_000).unwrap_or(u64::MAX);
+        let elapsed = u128::from(nanos(self.tick)) * u128::from(bursts + 1);
+        let all =
+            u64::try_from(elapsed * u128::from(self.rate) / 1_000_000_000).unwrap_or(u64::MAX);
         let own = (all + self.clients - 1 - self.index) / self.clients;
-        let at = Duration::from_nanos(u64::try_from(passed).unwrap_or(u64::MAX));
-        (own.min(most), self.began + at)
+        let at = Duration::from_nanos(u64::try_from(elapsed).unwrap_or(u64::MAX));
+        (own.min(limit), self.began + at)
     }
 
-    fn over(&self, handed: u64) -> bool {
-        self.count.is_some_and(|count| handed >= count)
+    fn is_done(&self, submitted: u64) -> bool {
+        self.count.is_some_and(|count| submitted >= count)
     }
 }
 
-impl Produces<Params> {
+impl ProducerLoad<Params> {
     /// Submits all of a client's records on schedule.
-    async fn hand_in(&self, client: &Client, thread: &Thread, made: &Made) {
+    async fn submit_records(
+        &self,
+        client: &Client,
+        thread: &Thread,
+        topic_producer: &TopicProducer,
+    ) {
         let own = &self.params.own;
         let common = &self.params.common;
         let clock = client.host.clock();
         let clients = common.clients;
         let index = client.index;
-        let dealt = |count: u64| (count + clients - 1 - index) / clients;
-        let count = (own.count > 0).then(|| dealt(own.count));
+        let client_count = |count: u64| (count + clients - 1 - index) / clients;
+        let count = (own.count > 0).then(|| client_count(own.count));
         let began = clock.now();
-        let pace = Pace { rate: own.rate, clients, index, count, tick: own.tick, began };
+        let pace = Schedule { rate: own.rate, clients, index, count, tick: own.tick, began };
         let mut burst = 0;
-        let mut handed = 0;
-        while !pace.over(handed) {
+        let mut submitted = 0;
+        while !pace.is_done(submitted) {
             let (due, at) = pace.due(burst);
             clock.sleep_until(at).await;
-            if due > handed {
+            if due > submitted {
                 let began = clock.now();
                 let mut rng = client.host.rng("load", burst);
-                self.burst((client, thread), made, handed..due, &mut rng).await;
+                self.submit_burst((client, thread), topic_producer, submitted..due, &mut rng).await;
                 if own.rate == 0 {
-                    clock.sleep(timing::draw_span(own.think, &mut rng)).await;
-                    clock.sleep_until(began + LEAST * (due - handed) as u32).await;
+                    clock.sleep(timing::sample_span(own.think, &mut rng)).await;
+                    clock.sleep_until(began + MIN_TIME_PER_RECORD * (due - submitted) as u32).await;
                 }
-                handed = due;
+                submitted = due;
             }
             burst += 1;
         }
     }
 
     /// Submits the records whose numbers are in `records`.
-    async fn burst(
+    async fn submit_burst(
         &self,
         (client, thread): (&Client, &Thread),
-        made: &Made,
+        topic_producer: &TopicProducer,
         records: Range<u64>,
         rng: &mut Rng,
     ) {
         let common = &self.params.common;
-        let (least, most) = common.sizes();
-        let drawn = common.partitioner == Partitioner::Drawn;
+        let (min, max) = common.sizes();
+        let is_random = common.partitioner == Partitioner::Drawn;
         let writer = writer(client.number, 0);
         kafka_records::submit(client, records.end - records.start);
         for record in records {
-            let len = if least == most { least } else { rng.between(least, most) };
-            let partition = match drawn {
+            let len = if min == max { min } else { rng.between(min, max) };
+            let partition = match is_random {
                 true => rng.below(common.partitions),
                 false => record % common.partitions,
             };
-            if common.interpreted() {
+            if common.has_interpreter_lock() {
                 thread.run(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
-            let at = partition as usize % made.lanes.len();
-            let room = made.producer.room(len).await;
+            let at = partition as usize % topic_producer.lanes.len();
+            let room = topic_producer.producer.room(len).await;
             let time = kafka::time_ms(client.host.now());
-            let value = |counted| {
-                let number = number(self.kind, at as u32, counted);
-                kafka_records::value(&self.pool, writer, number, len - HEAD)
+            let value = |sequence| {
+                let number = number(self.kind, at as u32, sequence);
+                kafka_records::value(&self.pool, writer, number, len - HEADER_LEN)
             };
-            made.producer.put(made.lanes[at], room, time, value);
+            topic_producer.producer.put(topic_producer.lanes[at], room, time, value);
         }
     }
 }
 
-impl Load for Produces<Params> {
+impl Load for ProducerLoad<Params> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
             common.declare(&client, &self.written);
-            timing::begin(&client, common.stagger).await;
+            timing::stagger_start(&client, common.stagger).await;
             let thread = common.thread(&client);
-            let cluster = common.reach(&client).await;
-            let made = common.producer(&client, &cluster, (0, 1), &self.written);
-            let work = self.clone();
-            let its = client.clone();
-            let on = thread.clone();
-            let to = made.clone();
-            let (ended, over) = tokio::sync::oneshot::channel();
+            let cluster = common.connect(&client).await;
+            let topic_producer = common.producer(&client, &cluster, (0, 1), &self.written);
+            let load = self.clone();
+            let task_client = client.clone();
+            let task_thread = thread.clone();
+            let task_producer = topic_producer.clone();
+            let (done_tx, done_rx) = tokio::sync::oneshot::channel();
             // The client's application code runs as a task on its own thread, which it may need to
             // occupy.
             let task = thread.spawn("load", async move {
-                work.hand_in(&its, &on, &to).await;
-                to.producer.flush().await;
-                let _ = ended.send(());
+                load.submit_records(&task_client, &task_thread, &task_producer).await;
+                task_producer.producer.flush().await;
+                let _ = done_tx.send(());
             });
-            let _until = Until(vec![task]);
-            let _ = over.await;
+            let _until = CancelOnDrop(vec![task]);
+            let _ = done_rx.await;
         })
     }
 
@@ -185,7 +193,7 @@ impl Load for Produces<Params> {
     }
 
     fn read_back_timeout(&self) -> Duration {
-        kafka::UNREADABLE
+        kafka::READ_BACK_TIMEOUT
     }
 
     fn untested(&self) -> Option<String> {
@@ -199,7 +207,7 @@ mod tests {
 
     #[test]
     fn rate_is_the_total_across_clients() {
-        let pace = |index| Pace {
+        let pace = |index| Schedule {
             rate: 1_000,
             clients: 3,
             index,
@@ -218,10 +226,11 @@ mod tests {
     fn schedule_ends_after_count_records() {
         let tick = Duration::from_millis(1);
         for rate in [0, 10, 1_000_000] {
-            let pace = Pace { rate, clients: 2, index: 1, count: Some(7), tick, began: Mono(0) };
+            let pace =
+                Schedule { rate, clients: 2, index: 1, count: Some(7), tick, began: Mono(0) };
             let (due, _) = pace.due(10_000);
             assert_eq!(due, 7);
-            assert!(pace.over(due) && !pace.over(6));
+            assert!(pace.is_done(due) && !pace.is_done(6));
         }
     }
 }

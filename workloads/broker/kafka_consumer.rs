@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::Place;
-use broker::client::{Begin, Cluster, Consumer, Patience};
+use broker::PartitionId;
+use broker::client::{Begin, Cluster, Consumer, FetchOptions};
 use host::settings::Text;
 use host::unit::Size;
 use seed::workload::{Client, ClientFuture, Load, Workload};
@@ -54,7 +54,7 @@ host::settings! {
 pub const ABOUT: &str = "Clients read a topic's partitions in order while producers write to them.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    kafka::good_topic(&params.topic.0)?;
+    kafka::validate_topic_name(&params.topic.0)?;
     let clients = params.clients;
     let start = move || KafkaConsumer { params: params.clone(), progress: Progress::default() };
     Ok(PerRun { clients, start })
@@ -66,17 +66,17 @@ struct KafkaConsumer {
 }
 
 impl KafkaConsumer {
-    fn places(&self) -> Vec<(Place, Begin)> {
+    fn start_positions(&self) -> Vec<(PartitionId, Begin)> {
         let begin = if self.params.from == From::End { Begin::End } else { Begin::Start };
-        let place = |partition| (Place::new(&self.params.topic.0, partition), begin);
+        let place = |partition| (PartitionId::new(&self.params.topic.0, partition), begin);
         (0..self.params.partitions as u32).map(place).collect()
     }
 
-    fn patience(&self) -> Patience {
+    fn fetch_options(&self) -> FetchOptions {
         let Params { wait, request_timeout, .. } = self.params;
         let min_bytes = self.params.min_bytes.0;
         let max_bytes = self.params.max_bytes.0;
-        Patience { wait, min_bytes, max_bytes, request_timeout }
+        FetchOptions { wait, min_bytes, max_bytes, request_timeout }
     }
 }
 
@@ -84,19 +84,19 @@ impl Load for KafkaConsumer {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             self.progress.start(&client);
-            timing::begin(&client, self.params.stagger).await;
+            timing::stagger_start(&client, self.params.stagger).await;
             let clock = client.host.clock();
-            let thread = client.host.thread(kafka::IO);
+            let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-            let consumer = Consumer::new(&client.host, &thread, &cluster, self.patience());
+            let consumer = Consumer::new(&client.host, &thread, &cluster, self.fetch_options());
             let records = Arc::new(AtomicU64::new(0));
-            let its = client.clone();
+            let task_client = client.clone();
             let read = records.clone();
             let load = self.clone();
-            let follow = consumer.follow(self.places(), move |fetched| {
+            let follow = consumer.follow(self.start_positions(), move |fetched| {
                 load.progress.note(!fetched.records.is_empty());
                 read.fetch_add(fetched.records.len() as u64, Ordering::Relaxed);
-                kafka_records::record(&its, &fetched, false);
+                kafka_records::emit_reads(&task_client, &fetched, false);
             });
             if self.params.quiet.is_zero() {
                 return follow.await;

@@ -11,11 +11,11 @@ use host::unit::Ratio;
 use crate::common::values::{self, Content};
 
 /// The size of the JSON pool in bytes. Values are taken from at most this many bytes of any pool.
-const LINES: usize = 4 << 20;
+const JSON_POOL_LEN: usize = 4 << 20;
 /// The maximum content length of a value, in bytes.
-pub(crate) const LONGEST: usize = 1 << 20;
+pub(crate) const MAX_CONTENT_LEN: usize = 1 << 20;
 
-static JSON: LazyLock<Bytes> = LazyLock::new(|| lines(LINES).into());
+static JSON: LazyLock<Bytes> = LazyLock::new(|| json_lines(JSON_POOL_LEN).into());
 
 /// Returns the pool for a kind of content.
 pub(crate) fn pool(kind: Content) -> Bytes {
@@ -27,13 +27,13 @@ pub(crate) fn pool(kind: Content) -> Bytes {
 }
 
 /// Returns the offset in `pool` at which the content of a writer's record starts.
-pub(crate) fn starts_at(pool: &[u8], writer: u64, number: u64) -> usize {
-    let room = pool.len().min(LINES) - LONGEST;
-    (mixed(writer ^ mixed(number)) % room as u64) as usize
+pub(crate) fn content_offset(pool: &[u8], writer: u64, number: u64) -> usize {
+    let room = pool.len().min(JSON_POOL_LEN) - MAX_CONTENT_LEN;
+    (splitmix64(writer ^ splitmix64(number)) % room as u64) as usize
 }
 
 /// One step of splitmix64.
-fn mixed(n: u64) -> u64 {
+fn splitmix64(n: u64) -> u64 {
     let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -41,7 +41,7 @@ fn mixed(n: u64) -> u64 {
 }
 
 /// Generates `len` bytes of a JSON event log, with recurring names and varying numbers.
-fn lines(len: usize) -> Vec<u8> {
+fn json_lines(len: usize) -> Vec<u8> {
     const ACTIONS: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
     const PAGES: [&str; 6] = ["/", "/cart", "/search", "/item", "/account", "/help"];
     let mut out = Vec::with_capacity(len + 256);
@@ -49,11 +49,11 @@ fn lines(len: usize) -> Vec<u8> {
         if out.len() >= len {
             break;
         }
-        let bits = mixed(n);
+        let bits = splitmix64(n);
         let action = ACTIONS[(bits % 5) as usize];
         let page = PAGES[(bits >> 8) as usize % 6];
         let user = (bits >> 16) % 50_000;
-        let session = mixed(bits) >> 16;
+        let session = splitmix64(bits) >> 16;
         let cents = (bits >> 40) % 100_000;
         let line = format!(
             "{{\"id\":{n},\"user\":\"user-{user}\",\"session\":\"{session:012x}\",\
@@ -77,8 +77,8 @@ mod tests {
         for kind in Content::ALL.iter().copied() {
             let pool = pool(kind);
             for number in 0..200 {
-                let start = starts_at(&pool, number * 7, number);
-                assert!(pool.get(start..start + LONGEST).is_some(), "{kind:?}");
+                let start = content_offset(&pool, number * 7, number);
+                assert!(pool.get(start..start + MAX_CONTENT_LEN).is_some(), "{kind:?}");
             }
         }
     }

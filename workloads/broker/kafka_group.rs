@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::Place;
-use broker::client::{Begin, Cluster, Fetched, Member, Membership, Patience, Takes};
+use broker::PartitionId;
+use broker::client::{Begin, Cluster, FetchOptions, Fetched, Member, Membership, ProcessingTime};
 use broker::event::GroupEvent;
 use host::Mono;
 use host::settings::Text;
@@ -24,7 +24,7 @@ use crate::common::progress::Progress;
 use crate::common::timing;
 
 /// The timeout for fetching the committed offsets after the final power loss.
-const UNREADABLE: Duration = Duration::from_secs(8);
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(8);
 
 host::settings! {
     /// The rebalance protocol.
@@ -90,7 +90,7 @@ pub const ABOUT: &str =
     "Consumers read a topic as a group. Members join, leave, commit offsets and stall.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    kafka::good_topic(&params.topic.0)?;
+    kafka::validate_topic_name(&params.topic.0)?;
     if params.heartbeat >= params.session {
         return Err("`heartbeat` must be shorter than `session`".into());
     }
@@ -110,7 +110,7 @@ struct KafkaGroup {
 }
 
 impl KafkaGroup {
-    fn how(&self, client: &Client) -> Membership {
+    fn membership(&self, client: &Client) -> Membership {
         let Params { session, rebalance_timeout, heartbeat, commit_every, .. } = self.params;
         let Params { wait, request_timeout, max_bytes, .. } = self.params;
         Membership {
@@ -124,7 +124,7 @@ impl KafkaGroup {
             leaves: self.params.leaves,
             commit_every,
             begin: if self.params.from == From::End { Begin::End } else { Begin::Start },
-            patience: Patience { wait, min_bytes: 1, max_bytes: max_bytes.0, request_timeout },
+            patience: FetchOptions { wait, min_bytes: 1, max_bytes: max_bytes.0, request_timeout },
         }
     }
 
@@ -135,12 +135,14 @@ impl KafkaGroup {
     }
 
     /// Samples the processing time and stall time for batch number `batch`.
-    fn takes(&self, client: &Client, began: Mono, batch: u64) -> Takes {
+    fn processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
         let mut rng = client.host.rng("group_work", batch);
-        let works = timing::draw_span(self.params.work, &mut rng);
+        let works = timing::sample_span(self.params.work, &mut rng);
         match rng.chance(self.params.stalls.0) && !self.is_calm(client, began) {
-            true => Takes { works, stands: timing::draw_span(self.params.stall, &mut rng) },
-            false => Takes { works, stands: Duration::ZERO },
+            true => {
+                ProcessingTime { works, stands: timing::sample_span(self.params.stall, &mut rng) }
+            }
+            false => ProcessingTime { works, stands: Duration::ZERO },
         }
     }
 }
@@ -151,28 +153,28 @@ impl Load for KafkaGroup {
             let clock = client.host.clock();
             let began = clock.now();
             self.progress.start(&client);
-            timing::begin(&client, self.params.stagger).await;
-            let thread = client.host.thread(kafka::IO);
+            timing::stagger_start(&client, self.params.stagger).await;
+            let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let partitions = cluster.topic(&self.params.topic.0).await;
             self.partitions.fetch_max(partitions, Ordering::Relaxed);
-            let mut member = Member::new(&client.host, &thread, &cluster, self.how(&client));
+            let mut member = Member::new(&client.host, &thread, &cluster, self.membership(&client));
             let batches = AtomicU64::new(0);
             for life in 0.. {
                 let mut rng = client.host.rng("group_life", life);
-                let stays = timing::draw_span(self.params.stays, &mut rng);
+                let stays = timing::sample_span(self.params.stays, &mut rng);
                 let stays = if stays.is_zero() || self.is_calm(&client, began) {
                     Duration::MAX
                 } else {
                     stays
                 };
-                let works = |fetched: &Fetched<'_>| {
+                let process = |fetched: &Fetched<'_>| {
                     self.progress.note(!fetched.records.is_empty());
-                    kafka_records::record(&client, fetched, false);
-                    self.takes(&client, began, batches.fetch_add(1, Ordering::Relaxed))
+                    kafka_records::emit_reads(&client, fetched, false);
+                    self.processing_time(&client, began, batches.fetch_add(1, Ordering::Relaxed))
                 };
-                member.take_part(clock.now() + stays, works).await;
-                clock.sleep(timing::draw_span(self.params.away, &mut rng)).await;
+                member.take_part(clock.now() + stays, process).await;
+                clock.sleep(timing::sample_span(self.params.away, &mut rng)).await;
             }
         })
     }
@@ -182,20 +184,20 @@ impl Load for KafkaGroup {
             if client.index > 0 {
                 return;
             }
-            let thread = client.host.thread(kafka::IO);
+            let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let group: Arc<str> = self.params.group.0.as_str().into();
-            let place = |partition| Place::new(&self.params.topic.0, partition);
+            let place = |partition| PartitionId::new(&self.params.topic.0, partition);
             // Members commit offsets for all partitions of the topic, regardless of `partitions`.
             let partitions =
                 self.partitions.load(Ordering::Relaxed).max(self.params.partitions as u32);
-            let places: Vec<Place> = (0..partitions).map(place).collect();
+            let places: Vec<PartitionId> = (0..partitions).map(place).collect();
             for place in &places {
                 client.host.emit(GroupEvent::Asks { place: place.clone(), group: group.clone() });
             }
-            let found = cluster.committed(&group, &places, UNREADABLE).await;
-            match found {
-                Some(found) => found.into_iter().for_each(|(place, offset)| {
+            let committed = cluster.committed(&group, &places, READ_BACK_TIMEOUT).await;
+            match committed {
+                Some(committed) => committed.into_iter().for_each(|(place, offset)| {
                     client.host.emit(GroupEvent::Found { place, group: group.clone(), offset });
                 }),
                 None => places.into_iter().for_each(|place| {
@@ -206,7 +208,7 @@ impl Load for KafkaGroup {
     }
 
     fn read_back_timeout(&self) -> Duration {
-        UNREADABLE
+        READ_BACK_TIMEOUT
     }
 
     fn untested(&self) -> Option<String> {

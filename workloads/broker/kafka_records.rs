@@ -9,28 +9,28 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use broker::client::{Batch, Fetched, Outcome, Urged, Witness};
+use broker::client::{Batch, Fetched, Outcome, RetryOverrides, Witness};
 use broker::event::{ProducerEvent, RecordEvent};
 use bytes::Bytes;
 use seed::event::OpEnd;
 use seed::workload::Client;
 
-use crate::broker::kafka_content::{pool, starts_at};
+use crate::broker::kafka_content::{content_offset, pool};
 use crate::common::progress::Progress;
 use crate::common::values::Content;
 
 /// The length of a value's header, which holds the writer id and the record number.
-pub(crate) const HEAD: u64 = 16;
+pub(crate) const HEADER_LEN: u64 = 16;
 /// The bit positions of the partition and of the content kind within a record number.
 const PARTITION_SHIFT: u32 = 40;
 const KIND_SHIFT: u32 = 60;
 /// The bit position of the producer's index within a writer id.
 const PRODUCER_SHIFT: u32 = 32;
 /// The writer id reported for a record whose value is corrupt.
-const DAMAGED: u64 = u64::MAX;
+const CORRUPT: u64 = u64::MAX;
 
 /// A shared handle to a workload's [`TopicWrites`].
-pub(crate) type Written = Arc<TopicWrites>;
+pub(crate) type SharedTopicWrites = Arc<TopicWrites>;
 
 /// Tracks the writes of a workload's producers to its topic.
 #[derive(Default)]
@@ -50,33 +50,33 @@ pub(crate) fn writer(client: u64, producer: u64) -> u64 {
 
 /// Builds a record number from the content kind, the partition, and the sequence number within that
 /// partition.
-pub(crate) fn number(kind: Content, partition: u32, counted: u64) -> u64 {
-    (kind as u64) << KIND_SHIFT | u64::from(partition) << PARTITION_SHIFT | counted
+pub(crate) fn number(kind: Content, partition: u32, sequence: u64) -> u64 {
+    (kind as u64) << KIND_SHIFT | u64::from(partition) << PARTITION_SHIFT | sequence
 }
 
 /// Encodes a value's header.
-fn head(writer: u64, number: u64) -> [u8; HEAD as usize] {
-    let mut head = [0; HEAD as usize];
+fn header(writer: u64, number: u64) -> [u8; HEADER_LEN as usize] {
+    let mut head = [0; HEADER_LEN as usize];
     head[..8].copy_from_slice(&writer.to_be_bytes());
     head[8..].copy_from_slice(&number.to_be_bytes());
     head
 }
 
 /// Emits the events and client operations for one producer's batches.
-pub(crate) struct Voice {
+pub(crate) struct BatchRecorder {
     pub(crate) client: Client,
     /// The index of this producer within its client.
     pub(crate) producer: u64,
     /// The number of producers that the client has.
     pub(crate) producers: u64,
     /// The writes of all producers of the workload.
-    pub(crate) written: Written,
+    pub(crate) written: SharedTopicWrites,
     pub(crate) kind: Content,
     pub(crate) acks: i16,
     pub(crate) idempotent: bool,
 }
 
-impl Voice {
+impl BatchRecorder {
     /// Returns the client operation id for batch number `batch`.
     fn op(&self, batch: u64) -> u64 {
         batch * self.producers + self.producer
@@ -97,7 +97,7 @@ impl Voice {
     }
 }
 
-impl Witness for Voice {
+impl Witness for BatchRecorder {
     fn skips(&self, batch: u64) -> bool {
         self.client.skips(self.op(batch))
     }
@@ -133,9 +133,9 @@ impl Witness for Voice {
         let (event, end, version) = match outcome {
             Outcome::Acked { offset } => {
                 self.written.progress.note(true);
-                let told =
+                let acked =
                     RecordEvent::Told { place, client, first, count, offset, acks, attempts };
-                (told, OpEnd::Ok, offset.max(0) as u64)
+                (acked, OpEnd::Ok, offset.max(0) as u64)
             }
             Outcome::Failed { code, unknown } => {
                 let end = if unknown { OpEnd::Unknown } else { OpEnd::Fail };
@@ -153,15 +153,15 @@ impl Witness for Voice {
         self.client.host.emit(ProducerEvent::Omitted { count: batch.count });
     }
 
-    fn urged(&self) -> Urged {
+    fn urged(&self) -> RetryOverrides {
         let urges = self.client.urges();
-        Urged { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
+        RetryOverrides { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
     }
 }
 
 /// Consecutive records of one writer at consecutive offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
+struct RecordRun {
     client: u64,
     first: u64,
     count: u64,
@@ -169,27 +169,27 @@ struct Run {
 }
 
 /// Returns the writer id and record number of a value, or `None` if the value is corrupt.
-fn recognise(value: &[u8]) -> Option<(u64, u64)> {
-    let (head, content) = value.split_at_checked(HEAD as usize)?;
+fn identify(value: &[u8]) -> Option<(u64, u64)> {
+    let (head, content) = value.split_at_checked(HEADER_LEN as usize)?;
     let number = |at: usize| head[at..at + 8].try_into().ok().map(u64::from_be_bytes);
     let writer = number(0)?;
     let number = number(8)?;
     let pool = pool(Content::ALL.get((number >> KIND_SHIFT) as usize).copied()?);
-    let start = starts_at(&pool, writer, number);
+    let start = content_offset(&pool, writer, number);
     (pool.get(start..start + content.len())? == content).then_some((writer, number))
 }
 
-fn runs(records: &[(i64, Bytes)]) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
+fn runs(records: &[(i64, Bytes)]) -> Vec<RecordRun> {
+    let mut runs: Vec<RecordRun> = Vec::new();
     for (offset, value) in records {
-        let (client, first) = recognise(value).unwrap_or((DAMAGED, *offset as u64));
-        let goes_on = |run: &&mut Run| {
+        let (client, first) = identify(value).unwrap_or((CORRUPT, *offset as u64));
+        let continues = |run: &&mut RecordRun| {
             let next = (run.first + run.count, run.offset + run.count as i64);
             run.client == client && next == (first, *offset)
         };
-        match runs.last_mut().filter(goes_on) {
+        match runs.last_mut().filter(continues) {
             Some(run) => run.count += 1,
-            None => runs.push(Run { client, first, count: 1, offset: *offset }),
+            None => runs.push(RecordRun { client, first, count: 1, offset: *offset }),
         }
     }
     runs
@@ -202,8 +202,8 @@ pub(crate) fn submit(client: &Client, count: u64) {
 
 /// Emits an event for each run of fetched records. `is_read_back` is true after the final power
 /// loss.
-pub(crate) fn record(client: &Client, fetched: &Fetched<'_>, back: bool) {
-    for Run { client: writer, first, count, offset } in runs(&fetched.records) {
+pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: bool) {
+    for RecordRun { client: writer, first, count, offset } in runs(&fetched.records) {
         client.host.emit(RecordEvent::Read {
             place: fetched.place.clone(),
             client: writer,
@@ -211,7 +211,7 @@ pub(crate) fn record(client: &Client, fetched: &Fetched<'_>, back: bool) {
             count,
             offset,
             watermark: fetched.watermark,
-            back,
+            back: is_read_back,
         });
     }
 }
@@ -222,9 +222,9 @@ pub(crate) fn value(
     writer: u64,
     number: u64,
     content: u64,
-) -> ([u8; HEAD as usize], &[u8]) {
-    let start = starts_at(pool, writer, number);
-    (head(writer, number), &pool[start..start + content as usize])
+) -> ([u8; HEADER_LEN as usize], &[u8]) {
+    let start = content_offset(pool, writer, number);
+    (header(writer, number), &pool[start..start + content as usize])
 }
 
 #[cfg(test)]
@@ -243,14 +243,14 @@ mod tests {
             let number = number(kind, 63, 1 << 39);
             let writer = writer(7, 127);
             let good = bytes(kind, writer, number, 100);
-            assert_eq!(recognise(&good), Some((writer, number)));
-            assert_eq!(recognise(&good[..HEAD as usize]), Some((writer, number)));
+            assert_eq!(identify(&good), Some((writer, number)));
+            assert_eq!(identify(&good[..HEADER_LEN as usize]), Some((writer, number)));
             let mut bad = good.to_vec();
             bad[60] ^= 1;
-            assert_eq!(recognise(&bad), None);
-            assert_eq!(recognise(&good[..15]), None);
+            assert_eq!(identify(&bad), None);
+            assert_eq!(identify(&good[..15]), None);
         }
-        assert_eq!(recognise(&[0xff; 40]), None);
+        assert_eq!(identify(&[0xff; 40]), None);
     }
 
     #[test]
@@ -263,8 +263,8 @@ mod tests {
 
     #[test]
     fn consecutive_records_form_one_run() {
-        let record = |writer, counted, offset| {
-            (offset, bytes(Content::Random, writer, number(Content::Random, 0, counted), 4))
+        let record = |writer, sequence, offset| {
+            (offset, bytes(Content::Random, writer, number(Content::Random, 0, sequence), 4))
         };
         let read = [
             record(1, 5, 10),
@@ -277,7 +277,7 @@ mod tests {
         let runs: Vec<(u64, u64, u64, i64)> =
             runs(&read).iter().map(|r| (r.client, r.first, r.count, r.offset)).collect();
         let want =
-            [(1, 5, 2, 10), (1, 7, 1, 13), (2, 8, 1, 14), (2, 8, 1, 15), (DAMAGED, 16, 1, 16)];
+            [(1, 5, 2, 10), (1, 7, 1, 13), (2, 8, 1, 14), (2, 8, 1, 15), (CORRUPT, 16, 1, 16)];
         assert_eq!(runs, want);
     }
 }

@@ -20,13 +20,13 @@ use host::unit::Span;
 use host::{Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::broker::kafka::{self, Partitioner, Produces, With};
-use crate::broker::kafka_records::{self, HEAD, number, writer};
+use crate::broker::kafka::{self, Partitioner, ProducerLoad, WithCommon};
+use crate::broker::kafka_records::{self, HEADER_LEN, number, writer};
 use crate::common::timing;
 
 /// How long a thread waits when the plan skips its record: about the time that sending it would
 /// take.
-const LEFT_OUT: Duration = Duration::from_millis(1);
+const SKIPPED_RECORD_DELAY: Duration = Duration::from_millis(1);
 
 host::settings! {
     /// Whether each thread has its own producer or shares one.
@@ -49,14 +49,14 @@ host::settings! {
 pub const ABOUT: &str = "Each thread sends one record to the brokers and waits for its acknowledgement before it \
      sends the next.";
 
-pub fn make(params: With<Params>) -> Result<impl Workload, String> {
+pub fn make(params: WithCommon<Params>) -> Result<impl Workload, String> {
     params.common.validate()?;
-    Ok(kafka::produces(params))
+    Ok(kafka::producer_workload(params))
 }
 
 /// One thread of a client.
 struct Worker {
-    load: Arc<Produces<Params>>,
+    load: Arc<ProducerLoad<Params>>,
     client: Client,
     thread: Thread,
     producer: Arc<Producer>,
@@ -66,27 +66,31 @@ struct Worker {
     /// The index of this thread among the threads of all clients.
     index: u64,
     /// The number of threads across all clients.
-    of: u64,
+    total_threads: u64,
 }
 
 /// The randomly chosen properties of one record.
-struct Asked {
+struct SampledRecord {
     partition: u64,
-    content: u64,
+    content_len: u64,
     pause: Duration,
 }
 
-impl Produces<Params> {
-    fn draw(&self, op: u64, rng: &mut Rng) -> Asked {
+impl ProducerLoad<Params> {
+    fn sample(&self, op: u64, rng: &mut Rng) -> SampledRecord {
         let common = &self.params.common;
-        let (least, most) = common.sizes();
-        let content = rng.between(least, most) - HEAD;
-        let drawn = rng.below(common.partitions);
+        let (min, max) = common.sizes();
+        let content = rng.between(min, max) - HEADER_LEN;
+        let random_partition = rng.below(common.partitions);
         let partition = match common.partitioner {
-            Partitioner::Drawn => drawn,
+            Partitioner::Drawn => random_partition,
             Partitioner::RoundRobin => op % common.partitions,
         };
-        Asked { partition, content, pause: timing::draw_span(self.params.own.think, rng) }
+        SampledRecord {
+            partition,
+            content_len: content,
+            pause: timing::sample_span(self.params.own.think, rng),
+        }
     }
 
     /// Returns the number of producers per client.
@@ -99,72 +103,72 @@ impl Worker {
     /// Sends the records of this thread, one after another.
     async fn work(self) {
         let count = self.load.params.own.count;
-        let ops = (self.index..).step_by(self.of as usize);
+        let ops = (self.index..).step_by(self.total_threads as usize);
         for op in ops.take_while(|op| count == 0 || *op < count) {
-            let asked = self.load.draw(op, &mut self.client.host.rng("load", op));
-            self.send(&asked).await;
-            if !asked.pause.is_zero() {
-                self.client.host.clock().sleep(asked.pause).await;
+            let record = self.load.sample(op, &mut self.client.host.rng("load", op));
+            self.send(&record).await;
+            if !record.pause.is_zero() {
+                self.client.host.clock().sleep(record.pause).await;
             }
         }
     }
 
-    async fn send(&self, asked: &Asked) {
+    async fn send(&self, record: &SampledRecord) {
         let clock = self.client.host.clock();
         let began = clock.now();
-        let bytes = asked.content + HEAD;
-        if self.load.params.common.interpreted() {
+        let bytes = record.content_len + HEADER_LEN;
+        if self.load.params.common.has_interpreter_lock() {
             self.thread.run(Work { kind: "interpreter", bytes }, || ()).await;
         }
         kafka_records::submit(&self.client, 1);
         let room = self.producer.room(bytes).await;
-        let at = asked.partition as usize % self.lanes.len();
+        let at = record.partition as usize % self.lanes.len();
         let load = &self.load;
         let writer = self.writer;
         let partition = at as u32;
-        let value = |counted| {
-            let number = number(load.kind, partition, counted);
-            kafka_records::value(&load.pool, writer, number, asked.content)
+        let value = |sequence| {
+            let number = number(load.kind, partition, sequence);
+            kafka_records::value(&load.pool, writer, number, record.content_len)
         };
         let time = kafka::time_ms(clock.now());
-        let told = self.producer.put_and_wait(self.lanes[at], room, time, value).await;
-        if told == Ok(Outcome::LeftOut) {
-            clock.sleep(LEFT_OUT).await;
+        let outcome = self.producer.put_and_wait(self.lanes[at], room, time, value).await;
+        if outcome == Ok(Outcome::LeftOut) {
+            clock.sleep(SKIPPED_RECORD_DELAY).await;
         } else if clock.now() == began {
-            clock.sleep(kafka::LEAST).await;
+            clock.sleep(kafka::MIN_TIME_PER_RECORD).await;
         }
     }
 }
 
-impl Load for Produces<Params> {
+impl Load for ProducerLoad<Params> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
             common.declare(&client, &self.written);
-            timing::begin(&client, common.stagger).await;
+            timing::stagger_start(&client, common.stagger).await;
             let thread = common.thread(&client);
-            let cluster = common.reach(&client).await;
+            let cluster = common.connect(&client).await;
             let threads = self.params.own.threads;
             let shared = (self.producers() == 1)
                 .then(|| common.producer(&client, &cluster, (0, 1), &self.written));
             let worker = |at| {
                 let at_producer = if shared.is_some() { 0 } else { at };
-                let made = shared.clone().unwrap_or_else(|| {
+                let topic_producer = shared.clone().unwrap_or_else(|| {
                     common.producer(&client, &cluster, (at, threads), &self.written)
                 });
                 let worker = Worker {
                     load: self.clone(),
                     client: client.clone(),
                     thread: thread.clone(),
-                    producer: made.producer,
-                    lanes: made.lanes,
+                    producer: topic_producer.producer,
+                    lanes: topic_producer.lanes,
                     writer: writer(client.number, at_producer),
                     index: client.index * threads + at,
-                    of: common.clients * threads,
+                    total_threads: common.clients * threads,
                 };
                 worker.work()
             };
-            kafka::side_by_side(&thread, "sender", (0..threads).map(worker)).await;
+            kafka::join_on_thread(&thread, "sender", (0..threads).map(worker)).await;
         })
     }
 
@@ -173,7 +177,7 @@ impl Load for Produces<Params> {
     }
 
     fn read_back_timeout(&self) -> Duration {
-        kafka::UNREADABLE
+        kafka::READ_BACK_TIMEOUT
     }
 
     fn untested(&self) -> Option<String> {

@@ -28,23 +28,23 @@ use seed::event::KernelEvent;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::oneshot::Receiver;
 
-use crate::broker::kafka::{self, Acks, Common, LEAST, Made};
+use crate::broker::kafka::{self, Acks, Common, MIN_TIME_PER_RECORD, TopicProducer};
 use crate::broker::kafka_content::pool;
-use crate::broker::kafka_records::{self, HEAD, Written, number, writer};
+use crate::broker::kafka_records::{self, HEADER_LEN, SharedTopicWrites, number, writer};
 use crate::broker::v8::{self, Heap};
 use crate::common::per_run::PerRun;
 use crate::common::values::Content;
 
 /// The maximum number of workers in a pool. They all share the V8 helper threads in `HELPERS`.
-const WORKERS: u64 = 64;
+const MAX_WORKERS: u64 = 64;
 const HELPERS: [&str; 4] = ["v8_1", "v8_2", "v8_3", "v8_4"];
-static NAMES: LazyLock<Vec<String>> =
-    LazyLock::new(|| (1..=WORKERS).map(|n| format!("worker{n}")).collect());
+static WORKER_NAMES: LazyLock<Vec<String>> =
+    LazyLock::new(|| (1..=MAX_WORKERS).map(|n| format!("worker{n}")).collect());
 /// The number of records per `send` whose objects fit in the CPU caches. In a larger `send`, each
 /// record costs more.
-const CACHED: u64 = 20_000;
+const MAX_CACHED_RECORDS: u64 = 20_000;
 /// The number of records that the accumulating client submits before it yields to its event loop.
-const PORTION: u64 = 1_000;
+const RECORDS_PER_YIELD: u64 = 1_000;
 
 host::settings! {
     /// Whether the producer supports the batching options.
@@ -104,7 +104,7 @@ host::settings! {
 /// The maximum pause before a retry. `NO_TIMEOUT` is the delivery timeout, for which kafkajs has no
 /// option.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-const NEVER: Duration = Duration::from_secs(24 * 3600);
+const NO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub const ABOUT: &str =
     "Node.js workers send arrays of records with kafkajs, one array after another.";
@@ -118,7 +118,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     let start = move || {
         let params = params.clone();
         let common = common.clone();
-        Pool { params, common, written: Written::default(), values: pool(Content::Json) }
+        Pool { params, common, written: SharedTopicWrites::default(), values: pool(Content::Json) }
     };
     Ok(PerRun { clients: 1, start })
 }
@@ -138,7 +138,7 @@ impl Params {
             retries: self.retries,
             retry_backoff: self.retry_backoff,
             request_timeout: self.request_timeout,
-            timeout: NEVER,
+            timeout: NO_TIMEOUT,
             ..Common::default()
         }
     }
@@ -165,7 +165,7 @@ impl Params {
 struct Pool {
     params: Params,
     common: Common,
-    written: Written,
+    written: SharedTopicWrites,
     values: Bytes,
 }
 
@@ -176,21 +176,21 @@ struct Worker {
     thread: Thread,
     /// The V8 helper thread that does this worker's background work.
     helper: Thread,
-    made: Made,
+    topic_producer: TopicProducer,
     writer: u64,
     heap: Heap,
     /// Counts submitted records, to choose partitions round-robin.
-    handed: u64,
+    submitted: u64,
 }
 
 /// The pending outcomes of one `send`, one per batch.
-type Answers = Vec<Receiver<Outcome>>;
+type PendingSend = Vec<Receiver<Outcome>>;
 
 impl Worker {
     async fn work(mut self) {
         let params = self.load.params.clone();
         let clock = self.client.host.clock();
-        let mut under_way: VecDeque<Answers> = VecDeque::new();
+        let mut in_flight: VecDeque<PendingSend> = VecDeque::new();
         let mut due = clock.now();
         let mut sent = 0;
         while params.count == 0 || sent < params.count {
@@ -202,48 +202,48 @@ impl Worker {
             }
             let began = clock.now();
             match params.client {
-                Kind::Kafkajs => under_way.push_back(self.send().await),
-                Kind::Accumulating => self.hand_in().await,
+                Kind::Kafkajs => in_flight.push_back(self.send().await),
+                Kind::Accumulating => self.accumulate().await,
             }
             sent += 1;
-            while params.under_way > 0 && under_way.len() as u64 >= params.under_way {
-                answered(under_way.pop_front()).await;
+            while params.under_way > 0 && in_flight.len() as u64 >= params.under_way {
+                wait_for_send(in_flight.pop_front()).await;
             }
-            clock.sleep_until(began + LEAST).await;
+            clock.sleep_until(began + MIN_TIME_PER_RECORD).await;
         }
-        while let Some(answers) = under_way.pop_front() {
-            answered(Some(answers)).await;
+        while let Some(pending) = in_flight.pop_front() {
+            wait_for_send(Some(pending)).await;
         }
-        self.made.producer.flush().await;
+        self.topic_producer.producer.flush().await;
     }
 
     /// Performs one kafkajs `send`. Nothing is sent until all records are encoded, because the
     /// producer's tasks run on this thread too.
-    async fn send(&mut self) -> Answers {
+    async fn send(&mut self) -> PendingSend {
         let records = self.load.params.records;
         kafka_records::submit(&self.client, records);
-        let mut answers = Vec::new();
+        let mut pending = Vec::new();
         for nth in 0..records {
             // Waiting for the first record of a partition waits for its whole batch.
-            let first = nth < self.made.lanes.len() as u64;
-            answers.extend(self.put(first).await);
+            let first = nth < self.topic_producer.lanes.len() as u64;
+            pending.extend(self.put(first).await);
         }
         self.thread.run(Work { kind: "kafkajs_send", bytes: 0 }, || ()).await;
         self.encode(records).await;
-        answers
+        pending
     }
 
     /// Submits records to the accumulator, which sends a batch when it is full or `linger` has
     /// elapsed.
-    async fn hand_in(&mut self) {
+    async fn accumulate(&mut self) {
         let records = self.load.params.records;
-        for begin in (0..records).step_by(PORTION as usize) {
-            let portion = PORTION.min(records - begin);
-            kafka_records::submit(&self.client, portion);
-            for _ in 0..portion {
+        for begin in (0..records).step_by(RECORDS_PER_YIELD as usize) {
+            let chunk = RECORDS_PER_YIELD.min(records - begin);
+            kafka_records::submit(&self.client, chunk);
+            for _ in 0..chunk {
                 self.put(false).await;
             }
-            self.encode(portion).await;
+            self.encode(chunk).await;
             self.thread.yield_now().await;
         }
     }
@@ -252,7 +252,8 @@ impl Worker {
     /// collection.
     async fn encode(&mut self, records: u64) {
         let each = self.load.params.serialised == Serialised::Each;
-        let encodes = if records > CACHED { "kafkajs_record_cold" } else { "kafkajs_record" };
+        let encodes =
+            if records > MAX_CACHED_RECORDS { "kafkajs_record_cold" } else { "kafkajs_record" };
         for kind in each.then_some("avro_record").into_iter().chain([encodes]) {
             self.thread.run(Work { kind, bytes: records }, || ()).await;
         }
@@ -274,20 +275,20 @@ impl Worker {
 
     /// Submits one record. If `wants_outcome` is true, returns a receiver for the outcome of its
     /// batch.
-    async fn put(&mut self, heard: bool) -> Option<Receiver<Outcome>> {
+    async fn put(&mut self, wants_outcome: bool) -> Option<Receiver<Outcome>> {
         let load = &self.load;
-        let made = &self.made;
+        let made = &self.topic_producer;
         let bytes = load.params.value.0;
-        let at = (self.handed % made.lanes.len() as u64) as usize;
-        self.handed += 1;
+        let at = (self.submitted % made.lanes.len() as u64) as usize;
+        self.submitted += 1;
         let room = made.producer.room(bytes).await;
         let time = kafka::time_ms(self.client.host.now());
         let writer = self.writer;
-        let value = |counted| {
-            let number = number(Content::Json, at as u32, counted);
-            kafka_records::value(&load.values, writer, number, bytes - HEAD)
+        let value = |sequence| {
+            let number = number(Content::Json, at as u32, sequence);
+            kafka_records::value(&load.values, writer, number, bytes - HEADER_LEN)
         };
-        if heard {
+        if wants_outcome {
             return Some(made.producer.put_and_wait(made.lanes[at], room, time, value));
         }
         made.producer.put(made.lanes[at], room, time, value);
@@ -296,9 +297,9 @@ impl Worker {
 }
 
 /// Waits until every batch of a `send` has succeeded or failed.
-async fn answered(answers: Option<Answers>) {
-    for answer in answers.into_iter().flatten() {
-        let _ = answer.await;
+async fn wait_for_send(pending: Option<PendingSend>) {
+    for outcome in pending.into_iter().flatten() {
+        let _ = outcome.await;
     }
 }
 
@@ -309,7 +310,8 @@ impl Pool {
             Kind::Kafkajs => self.params.records * self.params.under_way.max(1),
             Kind::Accumulating => self.params.buffer_memory.0 / self.params.value.0,
         };
-        v8::PROCESS + self.params.workers * (v8::WORKER + records * v8::RECORD)
+        v8::PROCESS_BYTES
+            + self.params.workers * (v8::BYTES_PER_WORKER + records * v8::BYTES_PER_RECORD)
     }
 }
 
@@ -317,12 +319,12 @@ impl Load for Pool {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             self.common.declare(&client, &self.written);
-            let cluster = self.common.reach(&client).await;
+            let cluster = self.common.connect(&client).await;
             let _memory = client.host.memory().claim("node", self.memory());
             let workers = self.params.workers;
             let options = self.params.options(&self.common);
             let worker = |at: u64| {
-                let thread = client.host.thread(NAMES[at as usize].as_str());
+                let thread = client.host.thread(WORKER_NAMES[at as usize].as_str());
                 let helper = client.host.thread(HELPERS[at as usize % HELPERS.len()]);
                 let on = (&client, thread.clone());
                 let which = (at, workers);
@@ -333,14 +335,14 @@ impl Load for Pool {
                     client: client.clone(),
                     thread: thread.clone(),
                     helper,
-                    made,
+                    topic_producer: made,
                     writer: writer(client.number, at),
                     heap: Heap::default(),
-                    handed: at,
+                    submitted: at,
                 };
                 (thread, worker.work())
             };
-            kafka::each_on_its_own("worker", (0..workers).map(worker)).await;
+            kafka::join_on_threads("worker", (0..workers).map(worker)).await;
         })
     }
 
@@ -349,7 +351,7 @@ impl Load for Pool {
     }
 
     fn read_back_timeout(&self) -> Duration {
-        kafka::UNREADABLE
+        kafka::READ_BACK_TIMEOUT
     }
 
     fn untested(&self) -> Option<String> {

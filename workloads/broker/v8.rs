@@ -12,23 +12,23 @@
 
 /// The bytes freed by one young-generation collection, and the garbage that kafkajs leaves per
 /// record.
-const YOUNG: u64 = 15_000_000;
-const GARBAGE: u64 = 9_000;
+const YOUNG_GEN_BYTES: u64 = 15_000_000;
+const GARBAGE_PER_RECORD: u64 = 9_000;
 /// The off-heap growth in bytes that triggers a full collection, and the off-heap bytes per record.
-const OUTSIDE: u64 = 64 << 20;
-const BUFFERS: u64 = 1_800;
+const OFF_HEAP_LIMIT: u64 = 64 << 20;
+const OFF_HEAP_PER_RECORD: u64 = 1_800;
 /// The live heap bytes of an idle worker, and the additional live bytes per record of its `send`.
-const IDLE: u64 = 6_000_000;
-const ALIVE: u64 = 240;
+const IDLE_LIVE_BYTES: u64 = 6_000_000;
+const LIVE_BYTES_PER_RECORD: u64 = 240;
 /// The memory use of a Node.js process: the base, the addition per worker, and the addition per
 /// record being sent.
-pub(crate) const PROCESS: u64 = 55_000_000;
-pub(crate) const WORKER: u64 = 10_000_000;
-pub(crate) const RECORD: u64 = 1_000;
+pub(crate) const PROCESS_BYTES: u64 = 55_000_000;
+pub(crate) const BYTES_PER_WORKER: u64 = 10_000_000;
+pub(crate) const BYTES_PER_RECORD: u64 = 1_000;
 
 /// The garbage collections that are due after encoding records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Due {
+pub(crate) struct DueCollections {
     /// The number of young-generation collections.
     pub(crate) young: u64,
     /// The number of full collections.
@@ -41,22 +41,22 @@ pub(crate) struct Due {
 #[derive(Debug, Default)]
 pub(crate) struct Heap {
     young: u64,
-    outside: u64,
+    off_heap: u64,
 }
 
 impl Heap {
     /// Accounts for encoding the `records` records of one `send`, and returns the collections that
     /// are due.
-    pub(crate) fn encode(&mut self, records: u64) -> Due {
-        self.young += records * GARBAGE;
-        self.outside += records * BUFFERS;
-        let due = Due {
-            young: self.young / YOUNG,
-            full: self.outside / OUTSIDE,
-            live: IDLE + records * ALIVE,
+    pub(crate) fn encode(&mut self, records: u64) -> DueCollections {
+        self.young += records * GARBAGE_PER_RECORD;
+        self.off_heap += records * OFF_HEAP_PER_RECORD;
+        let due = DueCollections {
+            young: self.young / YOUNG_GEN_BYTES,
+            full: self.off_heap / OFF_HEAP_LIMIT,
+            live: IDLE_LIVE_BYTES + records * LIVE_BYTES_PER_RECORD,
         };
-        self.young %= YOUNG;
-        self.outside %= OUTSIDE;
+        self.young %= YOUNG_GEN_BYTES;
+        self.off_heap %= OFF_HEAP_LIMIT;
         due
     }
 }

@@ -12,9 +12,9 @@ use host::unit::{Ratio, Size};
 use crate::common::mutex::lock;
 
 /// The number of offsets in a pool at which a value may start.
-pub(crate) const STARTS: usize = 4 << 20;
+pub(crate) const START_OFFSETS: usize = 4 << 20;
 /// The maximum length of a value, in bytes.
-const LONGEST: usize = 16_000_000;
+const MAX_VALUE_LEN: usize = 16_000_000;
 
 host::settings! {
     /// The content of values: random bytes, a short repeating pattern, or JSON lines.
@@ -22,10 +22,11 @@ host::settings! {
 }
 
 /// The pool of random bytes.
-pub(crate) static POOL: LazyLock<Bytes> = LazyLock::new(|| noise(STARTS + LONGEST).into());
+pub(crate) static POOL: LazyLock<Bytes> =
+    LazyLock::new(|| noise(START_OFFSETS + MAX_VALUE_LEN).into());
 
 /// The block size of a pattern pool. Each block starts with its fraction of random bytes.
-const STRETCH: usize = 4096;
+const BLOCK_LEN: usize = 4096;
 const PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
 /// The pattern pools, keyed by their fraction of random bytes in parts per million.
@@ -35,8 +36,8 @@ static PATTERNS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
 pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
     match content {
         Content::Pattern => {
-            let mut made = lock(&PATTERNS);
-            made.entry(random_share.0).or_insert_with(|| patterned(random_share.0).into()).clone()
+            let mut pools = lock(&PATTERNS);
+            pools.entry(random_share.0).or_insert_with(|| patterned(random_share.0).into()).clone()
         }
         _ => POOL.clone(),
     }
@@ -49,8 +50,8 @@ fn patterned(ppm: u32) -> Vec<u8> {
     // Count random bytes cumulatively, so that a fraction of less than one byte per block still
     // adds up.
     let due = |at: usize| at * ppm as usize / 1_000_000;
-    for from in (0..out.len()).step_by(STRETCH) {
-        let to = out.len().min(from + STRETCH);
+    for from in (0..out.len()).step_by(BLOCK_LEN) {
+        let to = out.len().min(from + BLOCK_LEN);
         let noisy = from..from + due(to) - due(from);
         out[noisy.clone()].copy_from_slice(&POOL[noisy]);
     }
@@ -76,12 +77,12 @@ fn noise(len: usize) -> Vec<u8> {
 pub(crate) fn sizes(value: Size, value_max: Size) -> Result<(u64, u64), String> {
     match value_max.0 {
         0 => Ok((value.0, value.0)),
-        most if most < value.0 => {
+        max if max < value.0 => {
             Err("value_max is smaller than value; set `value` to the minimum size and \
                  `value_max` to the maximum"
                 .into())
         }
-        most => Ok((value.0, most)),
+        max => Ok((value.0, max)),
     }
 }
 
@@ -92,10 +93,10 @@ mod tests {
     #[test]
     fn pattern_has_the_requested_fraction_of_random_bytes() {
         for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
-            let made = patterned(ppm);
+            let bytes = patterned(ppm);
             let letters = PATTERN.iter().cycle();
-            let others = made.iter().zip(letters).filter(|(a, b)| a != b).count();
-            let noise = made.len() * ppm as usize / 1_000_000;
+            let others = bytes.iter().zip(letters).filter(|(a, b)| a != b).count();
+            let noise = bytes.len() * ppm as usize / 1_000_000;
             // A random byte occasionally equals the pattern's letter.
             assert!((noise * 98 / 100..=noise).contains(&others), "{others} of {noise}");
         }

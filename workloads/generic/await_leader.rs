@@ -17,9 +17,9 @@ use seed::workload::{Client, ClientFuture, Load, Workload};
 use crate::common::per_run::PerRun;
 
 /// The names of the events that end a process.
-const DEATHS: [&str; 2] = ["crashed", "power_lost"];
+const CRASH_EVENTS: [&str; 2] = ["crashed", "power_lost"];
 /// The name of the event that reports a new leader.
-const ELECTED: [&str; 1] = ["leader_elected"];
+const ELECTION_EVENTS: [&str; 1] = ["leader_elected"];
 
 host::settings! {
     /// The parameters of `await_leader`.
@@ -53,13 +53,13 @@ impl Load for AwaitLeader {
         Box::pin(async move {
             client.invoked(0, "await", "leader", 0);
             for _ in 0..self.params.deaths {
-                client.event(&DEATHS).await;
+                client.event(&CRASH_EVENTS).await;
                 self.deaths.fetch_add(1, Ordering::Relaxed);
             }
-            client.event(&ELECTED).await;
+            client.event(&ELECTION_EVENTS).await;
             self.elected.store(true, Ordering::Relaxed);
             let clock = client.host.clock();
-            while clock.within(self.params.lasts, client.event(&ELECTED)).await.is_some() {}
+            while clock.within(self.params.lasts, client.event(&ELECTION_EVENTS)).await.is_some() {}
             client.returned(0, OpEnd::Ok, 0, 0);
         })
     }

@@ -21,7 +21,7 @@ use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRun;
-use crate::common::timing::draw_span;
+use crate::common::timing::sample_span;
 use crate::generic::reporter::Reporter;
 use transcript::Transcript;
 
@@ -114,8 +114,8 @@ impl Command {
         let mut program = Program::new(&self.params.run.0, client.host.name(), &client.members)?;
         program.ends_with_first = true;
         program.run = op + u64::from(phase == Phase::After);
-        let word = if phase == Phase::Load { "load" } else { "after" };
-        program.env.push(format!("WAVETANK_PHASE={word}"));
+        let phase_name = if phase == Phase::Load { "load" } else { "after" };
+        program.env.push(format!("WAVETANK_PHASE={phase_name}"));
         program.env.push(format!("WAVETANK_CLIENT={}", client.index));
         program.env.push(format!("WAVETANK_RUN={runs}"));
         program.framed = self.params.cluster == Cluster::Nodes;
@@ -146,7 +146,7 @@ impl Load for Command {
                     let exit = self.run(&client, Phase::Load, op).await;
                     client.returned(op, outcome(exit), 0, 0);
                 }
-                let pause = draw_span(self.params.think, &mut client.host.rng("load", run));
+                let pause = sample_span(self.params.think, &mut client.host.rng("load", run));
                 client.host.clock().sleep(pause).await;
             }
         })

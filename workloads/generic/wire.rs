@@ -12,19 +12,19 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
 /// The timeout of one connection attempt.
-const DIAL: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A service's decoded response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ServiceResponse {
     /// The request succeeded.
     Done,
     /// The key's value, or `None` if the key does not exist.
-    Found(Option<String>),
+    Value(Option<String>),
     /// The service rejected the request with this message.
-    Refused(String),
+    Rejected(String),
     /// The service reported an error, and the request may or may not have taken effect.
-    Unclear,
+    Indeterminate,
 }
 
 /// A request to a service.
@@ -40,13 +40,13 @@ host::settings! {
 }
 
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
-type Read = Result<Option<(Answer, usize)>, String>;
+type DecodeResult = Result<Option<(ServiceResponse, usize)>, String>;
 
 impl Protocol {
     /// Encodes a request.
-    pub(crate) fn write(self, request: Request<'_>) -> Vec<u8> {
+    pub(crate) fn encode(self, request: Request<'_>) -> Vec<u8> {
         match self {
-            Protocol::Redis => redis(request),
+            Protocol::Redis => encode_redis(request),
             Protocol::Memcached => match request {
                 Request::Put { key, value } => {
                     format!("set {key} 0 0 {}\r\n{value}\r\n", value.len()).into()
@@ -68,30 +68,31 @@ impl Protocol {
     }
 
     /// Whether the service closes the connection after this response. Source: RFC 9112, 9.3.
-    fn ends(self, answer: &[u8]) -> bool {
+    fn closes_connection(self, bytes: &[u8]) -> bool {
         let mut headers = [httparse::EMPTY_HEADER; 64];
         let mut response = httparse::Response::new(&mut headers);
-        if self != Protocol::Http || response.parse(answer).is_err() {
+        if self != Protocol::Http || response.parse(bytes).is_err() {
             return false;
         }
         let connection =
             response.headers.iter().find(|h| h.name.eq_ignore_ascii_case("connection"));
-        let says = |word: &[u8]| connection.is_some_and(|h| h.value.eq_ignore_ascii_case(word));
-        says(b"close") || (response.version == Some(0) && !says(b"keep-alive"))
+        let has_token =
+            |token: &[u8]| connection.is_some_and(|h| h.value.eq_ignore_ascii_case(token));
+        has_token(b"close") || (response.version == Some(0) && !has_token(b"keep-alive"))
     }
 
     /// Decodes the response at the start of `bytes`. `is_get` is true if the request was a get, and
     /// `closed` if the peer has closed the connection.
-    pub(crate) fn read(self, bytes: &[u8], gets: bool, closed: bool) -> Read {
+    pub(crate) fn decode(self, bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
         match self {
-            Protocol::Redis => read_redis(bytes, gets),
-            Protocol::Memcached => read_memcached(bytes),
-            Protocol::Http => read_http(bytes, gets, closed),
+            Protocol::Redis => decode_redis(bytes, is_get),
+            Protocol::Memcached => decode_memcached(bytes),
+            Protocol::Http => decode_http(bytes, is_get, closed),
         }
     }
 }
 
-fn redis(request: Request<'_>) -> Vec<u8> {
+fn encode_redis(request: Request<'_>) -> Vec<u8> {
     let words = match request {
         Request::Put { key, value } => vec!["SET", key, value],
         Request::Get { key } => vec!["GET", key],
@@ -108,21 +109,21 @@ fn text(bytes: Vec<u8>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn read_redis(bytes: &[u8], gets: bool) -> Read {
+fn decode_redis(bytes: &[u8], is_get: bool) -> DecodeResult {
     let decoded = decode(bytes)
         .map_err(|error| format!("the reply is not in the redis protocol: {error}"))?;
     Ok(decoded.map(|(frame, len)| {
-        let answer = match frame {
-            OwnedFrame::BulkString(value) => Answer::Found(Some(text(value))),
-            OwnedFrame::Null if gets => Answer::Found(None),
-            OwnedFrame::Error(why) => Answer::Refused(why),
-            _ => Answer::Done,
+        let response = match frame {
+            OwnedFrame::BulkString(value) => ServiceResponse::Value(Some(text(value))),
+            OwnedFrame::Null if is_get => ServiceResponse::Value(None),
+            OwnedFrame::Error(why) => ServiceResponse::Rejected(why),
+            _ => ServiceResponse::Done,
         };
-        (answer, len)
+        (response, len)
     }))
 }
 
-fn read_memcached(bytes: &[u8]) -> Read {
+fn decode_memcached(bytes: &[u8]) -> DecodeResult {
     let line = |from: usize| {
         let end = bytes[from..].windows(2).position(|two| two == b"\r\n")?;
         Some((text(bytes[from..from + end].to_vec()), from + end + 2))
@@ -130,21 +131,21 @@ fn read_memcached(bytes: &[u8]) -> Read {
     let Some((first, next)) = line(0) else { return Ok(None) };
     let words: Vec<&str> = first.split(' ').collect();
     match words[..] {
-        ["STORED"] => Ok(Some((Answer::Done, next))),
-        ["END"] => Ok(Some((Answer::Found(None), next))),
+        ["STORED"] => Ok(Some((ServiceResponse::Done, next))),
+        ["END"] => Ok(Some((ServiceResponse::Value(None), next))),
         ["VALUE", _, _, len] => {
             let len: usize = len.parse().map_err(|_| format!("no length: `{first}`"))?;
             let whole = next + len + "\r\nEND\r\n".len();
             let value = bytes.get(next..next + len).filter(|_| bytes.len() >= whole);
-            Ok(value.map(|value| (Answer::Found(Some(text(value.to_vec()))), whole)))
+            Ok(value.map(|value| (ServiceResponse::Value(Some(text(value.to_vec()))), whole)))
         }
-        _ => Ok(Some((Answer::Refused(first), next))),
+        _ => Ok(Some((ServiceResponse::Rejected(first), next))),
     }
 }
 
 /// Decodes an HTTP response. Its body has a `Content-Length`, is chunked, or ends when the
 /// connection closes. Source: RFC 9112, 6.3.
-fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
+fn decode_http(bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut response = httparse::Response::new(&mut headers);
     let parsed =
@@ -152,7 +153,7 @@ fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
     let httparse::Status::Complete(head) = parsed else { return Ok(None) };
     let find = |name: &str| response.headers.iter().find(|h| h.name.eq_ignore_ascii_case(name));
     let (body, end) = match find("content-length") {
-        _ if find("transfer-encoding").is_some() => match pieces(&bytes[head..])? {
+        _ if find("transfer-encoding").is_some() => match decode_chunked(&bytes[head..])? {
             Some((body, len)) => (body, head + len),
             None => return Ok(None),
         },
@@ -169,19 +170,19 @@ fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
         None if closed => (bytes[head..].to_vec(), bytes.len()),
         None => return Ok(None),
     };
-    let answer = match response.code.unwrap_or_default() {
-        200..=299 if gets => Answer::Found(Some(text(body))),
-        200..=299 => Answer::Done,
-        404 if gets => Answer::Found(None),
-        500.. => Answer::Unclear,
-        code => Answer::Refused(format!("{code} {}", text(body))),
+    let decoded = match response.code.unwrap_or_default() {
+        200..=299 if is_get => ServiceResponse::Value(Some(text(body))),
+        200..=299 => ServiceResponse::Done,
+        404 if is_get => ServiceResponse::Value(None),
+        500.. => ServiceResponse::Indeterminate,
+        code => ServiceResponse::Rejected(format!("{code} {}", text(body))),
     };
-    Ok(Some((answer, end)))
+    Ok(Some((decoded, end)))
 }
 
 /// Decodes a chunked body. Returns the body and the number of bytes consumed, or `None` if it is
 /// incomplete.
-fn pieces(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
+fn decode_chunked(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
     let mut body = Vec::new();
     let mut at = 0;
     loop {
@@ -193,11 +194,11 @@ fn pieces(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
                 let end =
                     usize::try_from(len).ok().and_then(|len| from.checked_add(len)?.checked_add(2));
                 let end = end.ok_or("a piece of the answer is too long")?;
-                let Some(piece) = bytes.get(from..end) else { return Ok(None) };
+                let Some(chunk) = bytes.get(from..end) else { return Ok(None) };
                 if len == 0 {
                     return Ok(Some((body, end)));
                 }
-                body.extend_from_slice(&piece[..piece.len() - 2]);
+                body.extend_from_slice(&chunk[..chunk.len() - 2]);
                 at = end;
             }
         }
@@ -205,40 +206,55 @@ fn pieces(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
 }
 
 /// A connection to a service.
-pub(crate) struct Line {
+pub(crate) struct ServiceConnection {
     sender: Sender,
     receiver: Receiver,
     protocol: Protocol,
-    arrived: BytesMut,
+    read_buffer: BytesMut,
     /// Whether the service accepts no more requests on this connection.
-    pub(crate) over: bool,
+    pub(crate) is_closed: bool,
 }
 
-impl Line {
-    pub(crate) async fn dial(host: &Host, to: &Addr, protocol: Protocol) -> Option<Line> {
-        let conn = host.net().dial(to, DIAL, Style::Stream).await.ok()?;
+impl ServiceConnection {
+    pub(crate) async fn connect(
+        host: &Host,
+        to: &Addr,
+        protocol: Protocol,
+    ) -> Option<ServiceConnection> {
+        let conn = host.net().dial(to, CONNECT_TIMEOUT, Style::Stream).await.ok()?;
         let (sender, receiver) = conn.split();
-        Some(Line { sender, receiver, protocol, arrived: BytesMut::new(), over: false })
+        Some(ServiceConnection {
+            sender,
+            receiver,
+            protocol,
+            read_buffer: BytesMut::new(),
+            is_closed: false,
+        })
     }
 
     /// Sends a request and waits for its response. After an error the connection is unusable. The
     /// error text is empty if the connection merely broke.
-    pub(crate) async fn ask(&mut self, request: Request<'_>) -> Result<Answer, String> {
-        let gone = |_| String::new();
-        let bytes = self.protocol.write(request);
-        self.sender.send(Class("client"), bytes.into()).await.map_err(gone)?;
-        let gets = matches!(request, Request::Get { .. });
+    pub(crate) async fn call(&mut self, request: Request<'_>) -> Result<ServiceResponse, String> {
+        let disconnected = |_| String::new();
+        let bytes = self.protocol.encode(request);
+        self.sender.send(Class("client"), bytes.into()).await.map_err(disconnected)?;
+        let is_get = matches!(request, Request::Get { .. });
         let mut closed = false;
         loop {
-            if let Some((answer, len)) = self.protocol.read(&self.arrived, gets, closed)? {
-                self.over = closed || self.protocol.ends(&self.arrived.split_to(len));
-                return Ok(answer);
+            if let Some((response, len)) =
+                self.protocol.decode(&self.read_buffer, is_get, closed)?
+            {
+                self.is_closed =
+                    closed || self.protocol.closes_connection(&self.read_buffer.split_to(len));
+                return Ok(response);
             }
             if closed {
                 return Err(String::new());
             }
-            match self.receiver.recv().await.map_err(gone)? {
-                Some(more) => more.parts().for_each(|part| self.arrived.extend_from_slice(part)),
+            match self.receiver.recv().await.map_err(disconnected)? {
+                Some(more) => {
+                    more.parts().for_each(|part| self.read_buffer.extend_from_slice(part))
+                }
                 None => closed = true,
             }
         }
@@ -251,7 +267,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// Returns the bytes of a response to a `get` that finds `value`.
-    fn found(protocol: Protocol, value: &str) -> Vec<u8> {
+    fn get_response(protocol: Protocol, value: &str) -> Vec<u8> {
         let len = value.len();
         let text = match protocol {
             Protocol::Redis => format!("${len}\r\n{value}\r\n"),
@@ -265,19 +281,19 @@ mod tests {
         #[test]
         fn response_is_decoded_only_when_complete(value in "[ -~]{0,40}", cut in 0usize..200) {
             for protocol in Protocol::ALL.iter().copied() {
-                let bytes = found(protocol, &value);
-                let whole = (Answer::Found(Some(value.clone())), bytes.len());
-                prop_assert_eq!(protocol.read(&bytes, true, false), Ok(Some(whole.clone())));
-                prop_assert_eq!(protocol.read(&bytes[..cut % bytes.len()], true, false), Ok(None));
+                let bytes = get_response(protocol, &value);
+                let whole = (ServiceResponse::Value(Some(value.clone())), bytes.len());
+                prop_assert_eq!(protocol.decode(&bytes, true, false), Ok(Some(whole.clone())));
+                prop_assert_eq!(protocol.decode(&bytes[..cut % bytes.len()], true, false), Ok(None));
                 let followed = [&bytes[..], b"more"].concat();
-                prop_assert_eq!(protocol.read(&followed, true, false), Ok(Some(whole)));
+                prop_assert_eq!(protocol.decode(&followed, true, false), Ok(Some(whole)));
             }
         }
 
         #[test]
         fn arbitrary_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             for protocol in Protocol::ALL.iter().copied() {
-                if let Ok(Some((_, len))) = protocol.read(&bytes, true, false) {
+                if let Ok(Some((_, len))) = protocol.decode(&bytes, true, false) {
                     prop_assert!(len <= bytes.len());
                 }
             }
@@ -286,31 +302,31 @@ mod tests {
 
     #[test]
     fn http_headers_determine_the_end_of_the_body() {
-        let read = |text: &str, closed| Protocol::Http.read(text.as_bytes(), true, closed);
-        let found = |text: &str, len| Ok(Some((Answer::Found(Some(text.into())), len)));
-        let pieces =
+        let read = |text: &str, closed| Protocol::Http.decode(text.as_bytes(), true, closed);
+        let found = |text: &str, len| Ok(Some((ServiceResponse::Value(Some(text.into())), len)));
+        let chunked =
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n1\r\nd\r\n0\r\n\r\n";
-        assert_eq!(read(pieces, false), found("abcd", pieces.len()));
-        assert_eq!(read(&pieces[..pieces.len() - 3], false), Ok(None));
+        assert_eq!(read(chunked, false), found("abcd", chunked.len()));
+        assert_eq!(read(&chunked[..chunked.len() - 3], false), Ok(None));
         let open = "HTTP/1.0 200 OK\r\n\r\nabc";
         assert_eq!((read(open, false), read(open, true)), (Ok(None), found("abc", open.len())));
-        let ends = |text: &str| Protocol::Http.ends(text.as_bytes());
+        let ends = |text: &str| Protocol::Http.closes_connection(text.as_bytes());
         assert!(ends(open) && ends("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"));
-        assert!(!ends(pieces) && !ends("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n"));
+        assert!(!ends(chunked) && !ends("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n"));
         let failed = "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(read(failed, false), Ok(Some((Answer::Unclear, failed.len()))));
+        assert_eq!(read(failed, false), Ok(Some((ServiceResponse::Indeterminate, failed.len()))));
     }
 
     #[test]
     fn missing_key_differs_from_rejection() {
-        let none = Ok(Some((Answer::Found(None), 5)));
-        assert_eq!(Protocol::Redis.read(b"$-1\r\n", true, false), none);
-        assert_eq!(Protocol::Memcached.read(b"END\r\n", true, false), none);
-        let refused = Protocol::Redis.read(b"-READONLY no\r\n", false, false).unwrap().unwrap().0;
-        assert_eq!(refused, Answer::Refused("READONLY no".into()));
+        let none = Ok(Some((ServiceResponse::Value(None), 5)));
+        assert_eq!(Protocol::Redis.decode(b"$-1\r\n", true, false), none);
+        assert_eq!(Protocol::Memcached.decode(b"END\r\n", true, false), none);
+        let refused = Protocol::Redis.decode(b"-READONLY no\r\n", false, false).unwrap().unwrap().0;
+        assert_eq!(refused, ServiceResponse::Rejected("READONLY no".into()));
         assert_eq!(
-            Protocol::Memcached.read(b"STORED\r\n", false, false),
-            Ok(Some((Answer::Done, 8)))
+            Protocol::Memcached.decode(b"STORED\r\n", false, false),
+            Ok(Some((ServiceResponse::Done, 8)))
         );
     }
 }

@@ -17,9 +17,9 @@ use programs::ProgramEvent;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::common::per_run::PerRun;
-use crate::common::timing::{begin, draw_span};
+use crate::common::timing::{sample_span, stagger_start};
 use crate::generic::reporter::Reporter;
-use crate::generic::wire::{Answer, Line, Protocol, Request};
+use crate::generic::wire::{Protocol, Request, ServiceConnection, ServiceResponse};
 
 host::settings! {
     /// The parameters of `wire_put`.
@@ -72,8 +72,8 @@ struct WirePut {
 }
 
 /// The outcome of sending a request.
-enum Reply {
-    Answer(Answer),
+enum SendOutcome {
+    Response(ServiceResponse),
     /// The request was sent, but no response arrived.
     Lost,
     /// The request was never sent, because the client could not connect.
@@ -88,8 +88,8 @@ struct Connection {
     to: Addr,
     protocol: Protocol,
     timeout: Duration,
-    line: Option<Line>,
-    has_been_answered: bool,
+    stream: Option<ServiceConnection>,
+    has_had_response: bool,
     reasons: BTreeSet<String>,
 }
 
@@ -101,8 +101,8 @@ impl Connection {
             to: Addr(format!("{to}:{}", params.port)),
             protocol: params.protocol,
             timeout: params.within,
-            line: None,
-            has_been_answered: false,
+            stream: None,
+            has_had_response: false,
             reasons: BTreeSet::new(),
         }
     }
@@ -111,9 +111,9 @@ impl Connection {
         let request = programs::Request::new("write", Some(text(key)), text(value));
         let pending = self.reporter.invoke(id, request);
         let kind = match self.send(Request::Put { key, value }).await {
-            Reply::Answer(Answer::Done) => Kind::Ok,
-            Reply::Lost | Reply::Answer(Answer::Unclear) => Kind::Info,
-            Reply::Answer(_) | Reply::Unsent => Kind::Fail,
+            SendOutcome::Response(ServiceResponse::Done) => Kind::Ok,
+            SendOutcome::Lost | SendOutcome::Response(ServiceResponse::Indeterminate) => Kind::Info,
+            SendOutcome::Response(_) | SendOutcome::Unsent => Kind::Fail,
         };
         self.reporter.complete(pending, kind, Datum::Absent);
     }
@@ -122,7 +122,9 @@ impl Connection {
     async fn get(&mut self, id: u64, key: &str) -> bool {
         let request = programs::Request::new("read", Some(text(key)), Datum::Absent);
         let pending = self.reporter.invoke(id, request);
-        let Reply::Answer(Answer::Found(found)) = self.send(Request::Get { key }).await else {
+        let SendOutcome::Response(ServiceResponse::Value(found)) =
+            self.send(Request::Get { key }).await
+        else {
             self.reporter.complete(pending, Kind::Fail, Datum::Absent);
             return false;
         };
@@ -130,55 +132,61 @@ impl Connection {
         true
     }
 
-    async fn send(&mut self, request: Request<'_>) -> Reply {
+    async fn send(&mut self, request: Request<'_>) -> SendOutcome {
         let clock = self.client.host.clock();
         let deadline = clock.now() + self.timeout;
-        let Some(mut line) = self.connect(deadline).await else {
-            self.explain_silence("cannot connect to");
-            return Reply::Unsent;
+        let Some(mut stream) = self.connect(deadline).await else {
+            self.report_no_response("cannot connect to");
+            return SendOutcome::Unsent;
         };
-        match clock.within(deadline.since(clock.now()), line.ask(request)).await {
-            Some(Ok(answer)) => {
-                match &answer {
-                    Answer::Refused(why) => self.explain(&format!("{} refuses: {why}", self.to)),
-                    Answer::Unclear if !self.has_been_answered => {
-                        self.explain(&format!("{} replies with a server error (5xx)", self.to));
+        match clock.within(deadline.since(clock.now()), stream.call(request)).await {
+            Some(Ok(response)) => {
+                match &response {
+                    ServiceResponse::Rejected(why) => {
+                        self.report_error(&format!("{} refuses: {why}", self.to))
                     }
-                    _ => self.has_been_answered = true,
+                    ServiceResponse::Indeterminate if !self.has_had_response => {
+                        self.report_error(&format!(
+                            "{} replies with a server error (5xx)",
+                            self.to
+                        ));
+                    }
+                    _ => self.has_had_response = true,
                 }
-                self.line = Some(line).filter(|line| !line.over);
-                return Reply::Answer(answer);
+                self.stream = Some(stream).filter(|stream| !stream.is_closed);
+                return SendOutcome::Response(response);
             }
             Some(Err(why)) if why.is_empty() => {
-                self.explain_silence("the connection was closed by")
+                self.report_no_response("the connection was closed by")
             }
-            Some(Err(why)) => self.explain(&why),
-            None => self.explain_silence("no reply from"),
+            Some(Err(why)) => self.report_error(&why),
+            None => self.report_no_response("no reply from"),
         }
-        Reply::Lost
+        SendOutcome::Lost
     }
 
-    async fn connect(&mut self, deadline: Mono) -> Option<Line> {
+    async fn connect(&mut self, deadline: Mono) -> Option<ServiceConnection> {
         let clock = self.client.host.clock();
-        while self.line.is_none() && clock.now() < deadline {
-            self.line = Line::dial(&self.client.host, &self.to, self.protocol).await;
-            if self.line.is_none() {
+        while self.stream.is_none() && clock.now() < deadline {
+            self.stream =
+                ServiceConnection::connect(&self.client.host, &self.to, self.protocol).await;
+            if self.stream.is_none() {
                 clock.sleep(RETRY_PAUSE).await;
             }
         }
-        self.line.take()
+        self.stream.take()
     }
 
     /// Reports a request that got no response. Does nothing once the service has responded, because
     /// faults are then the likelier cause.
-    fn explain_silence(&mut self, what: &str) {
-        if !self.has_been_answered {
-            self.explain(&format!("{what} {} (protocol {})", self.to, self.protocol.word()));
+    fn report_no_response(&mut self, what: &str) {
+        if !self.has_had_response {
+            self.report_error(&format!("{what} {} (protocol {})", self.to, self.protocol.word()));
         }
     }
 
     /// Adds the reason why the service does not serve this client to the timeline.
-    fn explain(&mut self, why: &str) {
+    fn report_error(&mut self, why: &str) {
         let why: String =
             why.lines().next().unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
         if self.reasons.len() < REASONS_MAX && self.reasons.insert(why.clone()) {
@@ -206,11 +214,11 @@ impl Load for WirePut {
             }
             let reporter = Reporter::start(&client, false);
             let mut connection = Connection::new(&client, reporter, params, &params.to.0);
-            begin(&client, Duration::from_millis(20)).await;
+            stagger_start(&client, Duration::from_millis(20)).await;
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
                 let written = key(client.number, rng.below(params.keys));
-                let pause = draw_span(params.think, &mut rng);
+                let pause = sample_span(params.think, &mut rng);
                 if !client.skips(op) {
                     connection.put(op, &written, &format!("op{op}-{}", client.host.name())).await;
                     if rng.chance(params.reads.0) {

@@ -22,11 +22,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use grid::client::{Client as Grid, Refusal, Ways};
-use grid::rows::{self, BODY_MAX, Gathering, ROW_BYTES, ROWS_MAX, Rows};
+use grid::client::{Client as Grid, ClientOptions, Refusal};
+use grid::rows::{self, BODY_MAX, ROW_BYTES, ROWS_MAX, Rows, RowsBuilder};
 use grid::stream::StreamEvent;
 use host::unit::{Size, show_size};
-use host::{Mono, Plant, Task, Thread, Until, Work};
+use host::{CancelOnDrop, Mono, Plant, Task, Thread, Work};
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::Notify;
@@ -35,7 +35,7 @@ use crate::common::mutex::lock;
 use crate::common::per_run::PerRun;
 
 /// The number of rows produced at a time, which is also the buffer size of the blocking publisher.
-const PORTION: u64 = 256;
+const CHUNK_ROWS: u64 = 256;
 
 host::settings! {
     /// Whether the batches of a partition are sent sequentially or concurrently.
@@ -94,21 +94,21 @@ pub const ABOUT: &str =
     "A client streams rows into a partitioned table, and reads all of them back at the end.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    let most = ROWS_MAX.min(BODY_MAX / params.row.0);
-    if params.page > most {
+    let max_rows = ROWS_MAX.min(BODY_MAX / params.row.0);
+    if params.page > max_rows {
         return Err(format!(
-            "`page` must be at most {most} with rows of {}",
+            "`page` must be at most {max_rows} with rows of {}",
             show_size(params.row)
         ));
     }
-    let start = move || StreamLoad { params: params.clone(), told: Mutex::default() };
+    let start = move || StreamLoad { params: params.clone(), outcomes: Mutex::default() };
     Ok(PerRun { clients: 1, start })
 }
 
 /// The batches of one partition, grouped by the outcome that the client saw.
 #[derive(Default)]
-struct Told {
-    done: Vec<Rows>,
+struct BatchOutcomes {
+    acked: Vec<Rows>,
     /// Batches that may or may not have been applied.
     unknown: Vec<Rows>,
 }
@@ -116,26 +116,26 @@ struct Told {
 /// The per-run state of the workload.
 struct StreamLoad {
     params: Params,
-    told: Mutex<Vec<Told>>,
+    outcomes: Mutex<Vec<BatchOutcomes>>,
 }
 
 /// The buffered rows and queued batches of one partition.
 #[derive(Default)]
-struct Lane {
-    gathering: Gathering,
+struct PartitionQueue {
+    buffer: RowsBuilder,
     /// When the buffer was last turned into a batch.
-    left: Mono,
+    last_flush: Mono,
     used: bool,
     queue: VecDeque<(u64, Rows)>,
-    flying: u64,
+    batches_in_flight: u64,
 }
 
 #[derive(Default)]
 struct State {
-    lanes: Vec<Lane>,
+    partitions: Vec<PartitionQueue>,
     /// The number of rows that were produced and have no response yet.
     in_flight: u64,
-    buffers: u64,
+    used_partitions: u64,
     ops: u64,
     /// Whether the client has abandoned the stream because a batch did not succeed.
     gave_up: bool,
@@ -148,16 +148,16 @@ struct Stream {
     grid: Grid,
     thread: Thread,
     state: Mutex<State>,
-    answered: Notify,
+    batch_finished: Notify,
     /// Whether the injected bug `demand_ignored` is active.
-    greedy: bool,
+    ignores_demand: bool,
 }
 
 impl Stream {
     /// Returns the maximum number of rows in flight.
-    fn allowed(&self, state: &State) -> u64 {
+    fn in_flight_limit(&self, state: &State) -> u64 {
         let params = &self.load.params;
-        state.buffers.max(1) * params.page * params.operations
+        state.used_partitions.max(1) * params.page * params.operations
     }
 
     /// Produces the rows `next..end` and waits until all of their batches have finished.
@@ -169,59 +169,60 @@ impl Stream {
                 if state.gave_up {
                     break;
                 }
-                self.allowed(&state).saturating_sub(state.in_flight)
+                self.in_flight_limit(&state).saturating_sub(state.in_flight)
             };
-            let portion = PORTION.min(end - next).min(if self.greedy { PORTION } else { room });
-            if portion == 0 {
-                self.answered.notified().await;
+            let chunk =
+                CHUNK_ROWS.min(end - next).min(if self.ignores_demand { CHUNK_ROWS } else { room });
+            if chunk == 0 {
+                self.batch_finished.notified().await;
                 continue;
             }
-            let work = Work { kind: "client_row", bytes: portion * ROW_BYTES };
+            let work = Work { kind: "client_row", bytes: chunk * ROW_BYTES };
             self.thread.run(work, || ()).await;
             if params.publisher == Publisher::Blocking {
                 self.thread.run(Work { kind: "publisher_wake", bytes: 0 }, || ()).await;
             }
-            for row in next..next + portion {
-                self.take(row);
+            for row in next..next + chunk {
+                self.buffer_row(row);
             }
-            next += portion;
+            next += chunk;
         }
-        let lanes = lock(&self.state).lanes.len();
-        (0..lanes).for_each(|partition| self.enlist(partition));
+        let lanes = lock(&self.state).partitions.len();
+        (0..lanes).for_each(|partition| self.enqueue_batch(partition));
         while lock(&self.state).in_flight > 0 {
-            self.answered.notified().await;
+            self.batch_finished.notified().await;
         }
     }
 
-    fn take(self: &Arc<Self>, row: u64) {
+    fn buffer_row(self: &Arc<Self>, row: u64) {
         let mut state = lock(&self.state);
-        let partition = rows::partition(row, state.lanes.len() as u32) as usize;
-        let lane = &mut state.lanes[partition];
-        lane.gathering.push(row);
-        let full = u64::from(lane.gathering.count()) >= self.load.params.page;
+        let partition = rows::partition(row, state.partitions.len() as u32) as usize;
+        let lane = &mut state.partitions[partition];
+        lane.buffer.push(row);
+        let full = u64::from(lane.buffer.count()) >= self.load.params.page;
         if !std::mem::replace(&mut lane.used, true) {
-            state.buffers += 1;
+            state.used_partitions += 1;
         }
         state.in_flight += 1;
         drop(state);
         if full {
-            self.enlist(partition);
+            self.enqueue_batch(partition);
         }
     }
 
     /// Turns the buffered rows of a partition into a batch and queues it.
-    fn enlist(self: &Arc<Self>, partition: usize) {
+    fn enqueue_batch(self: &Arc<Self>, partition: usize) {
         let mut state = lock(&self.state);
         let now = self.client.host.now();
         let op = state.ops;
-        let lane = &mut state.lanes[partition];
-        let Some(batch) = lane.gathering.take() else { return };
-        lane.left = now;
+        let lane = &mut state.partitions[partition];
+        let Some(batch) = lane.buffer.take() else { return };
+        lane.last_flush = now;
         let rows = u64::from(batch.count());
         lane.queue.push_back((op, batch));
         state.ops += 1;
         let in_flight = state.in_flight;
-        let allowed = self.allowed(&state);
+        let allowed = self.in_flight_limit(&state);
         drop(state);
         let partition_ = partition as u32;
         let event = StreamEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
@@ -235,22 +236,23 @@ impl Stream {
         let limit = if params.order == Order::Chained { 1 } else { params.operations };
         loop {
             let next = {
-                let lane = &mut lock(&self.state).lanes[partition];
-                let next = (lane.flying < limit).then(|| lane.queue.pop_front()).flatten();
-                lane.flying += u64::from(next.is_some());
+                let lane = &mut lock(&self.state).partitions[partition];
+                let next =
+                    (lane.batches_in_flight < limit).then(|| lane.queue.pop_front()).flatten();
+                lane.batches_in_flight += u64::from(next.is_some());
                 next
             };
             let Some((op, batch)) = next else { return };
-            let own = self.clone();
+            let stream = self.clone();
             drop(self.thread.spawn("stream_batch", async move {
-                own.batch(partition as u32, op, &batch).await;
-                own.over(partition, u64::from(batch.count()));
+                stream.deliver_batch(partition as u32, op, &batch).await;
+                stream.finish_batch(partition, u64::from(batch.count()));
             }));
         }
     }
 
     /// Sends a batch until it is acknowledged or the client gives up.
-    async fn batch(&self, partition: u32, mut op: u64, batch: &Rows) {
+    async fn deliver_batch(&self, partition: u32, mut op: u64, batch: &Rows) {
         while !self.client.skips(op) && !lock(&self.state).gave_up {
             let done = self.attempt(partition, op, batch).await;
             let mut state = lock(&self.state);
@@ -279,10 +281,10 @@ impl Stream {
             Err(_) => OpEnd::Unknown,
         };
         {
-            let told = &mut lock(&self.load.told)[partition as usize];
+            let outcomes = &mut lock(&self.load.outcomes)[partition as usize];
             match end {
-                OpEnd::Ok => told.done.push(batch.clone()),
-                _ => told.unknown.push(batch.clone()),
+                OpEnd::Ok => outcomes.acked.push(batch.clone()),
+                _ => outcomes.unknown.push(batch.clone()),
             }
         }
         self.client.returned(op, end, 0, rows);
@@ -292,12 +294,12 @@ impl Stream {
         outcome.done
     }
 
-    fn over(self: &Arc<Self>, partition: usize, rows: u64) {
+    fn finish_batch(self: &Arc<Self>, partition: usize, rows: u64) {
         let mut state = lock(&self.state);
-        state.lanes[partition].flying -= 1;
+        state.partitions[partition].batches_in_flight -= 1;
         state.in_flight -= rows;
         drop(state);
-        self.answered.notify_one();
+        self.batch_finished.notify_one();
         self.send(partition);
     }
 
@@ -309,21 +311,23 @@ impl Stream {
         loop {
             clock.sleep(every).await;
             let now = clock.now();
-            let waits = |lane: &Lane| {
-                lane.flying == 0 && lane.gathering.count() > 0 && now.since(lane.left) >= every
+            let is_due = |lane: &PartitionQueue| {
+                lane.batches_in_flight == 0
+                    && lane.buffer.count() > 0
+                    && now.since(lane.last_flush) >= every
             };
             let due: Vec<usize> = {
                 let state = lock(&self.state);
-                (0..state.lanes.len()).filter(|at| waits(&state.lanes[*at])).collect()
+                (0..state.partitions.len()).filter(|at| is_due(&state.partitions[*at])).collect()
             };
-            due.into_iter().for_each(|partition| self.enlist(partition));
+            due.into_iter().for_each(|partition| self.enqueue_batch(partition));
         }
     }
 }
 
 impl StreamLoad {
     /// Builds the index on every partition. Returns false if any partition rejects the request.
-    async fn index(&self, client: &Client, grid: &Grid, partitions: u32) -> bool {
+    async fn build_index(&self, client: &Client, grid: &Grid, partitions: u32) -> bool {
         let refused = Arc::new(AtomicBool::new(false));
         let thread = client.host.thread("main");
         let build = |partition| {
@@ -346,9 +350,9 @@ impl StreamLoad {
 
     /// Scans every partition and compares its rows with the outcomes of its batches.
     async fn compare(&self, client: &Client, grid: &Grid) {
-        let partitions = lock(&self.told).len() as u32;
+        let partitions = lock(&self.outcomes).len() as u32;
         for partition in 0..partitions {
-            let Some(there) = grid.scan(partition).await else {
+            let Some(stored) = grid.scan(partition).await else {
                 client.host.emit(StreamEvent::Unread { partition });
                 continue;
             };
@@ -357,19 +361,19 @@ impl StreamLoad {
                 all.sort_unstable();
                 all
             };
-            let (there, done, unknown) = {
-                let told = &lock(&self.told)[partition as usize];
-                (sorted(&there), sorted(&told.done), sorted(&told.unknown))
+            let (stored, done, unknown) = {
+                let outcomes = &lock(&self.outcomes)[partition as usize];
+                (sorted(&stored), sorted(&outcomes.acked), sorted(&outcomes.unknown))
             };
-            let missing = absent(&done, &[&there]);
-            let strange = absent(&there, &[&done, &unknown]);
-            let rows = there.len() as u64;
+            let missing = count_absent(&done, &[&stored]);
+            let strange = count_absent(&stored, &[&done, &unknown]);
+            let rows = stored.len() as u64;
             client.host.emit(StreamEvent::Compared { partition, rows, missing, strange });
         }
     }
 
     fn grid(&self, client: &Client) -> Grid {
-        let ways = Ways {
+        let ways = ClientOptions {
             all: self.params.connections == Connections::All,
             retries: self.params.retries as u32,
             insists: self.params.refused == Refused::Again,
@@ -379,17 +383,17 @@ impl StreamLoad {
 }
 
 /// Counts the `rows` that appear in none of `others`. All inputs must be sorted.
-fn absent(rows: &[u64], others: &[&Vec<u64>]) -> u64 {
+fn count_absent(rows: &[u64], others: &[&Vec<u64>]) -> u64 {
     let mut at = vec![0; others.len()];
-    let mut among = |row: u64| {
+    let mut is_present = |row: u64| {
         others.iter().zip(&mut at).any(|(other, at)| {
-            while other.get(*at).is_some_and(|there| *there < row) {
+            while other.get(*at).is_some_and(|stored| *stored < row) {
                 *at += 1;
             }
             other.get(*at) == Some(&row)
         })
     };
-    rows.iter().filter(|row| !among(**row)).count() as u64
+    rows.iter().filter(|row| !is_present(**row)).count() as u64
 }
 
 impl Load for StreamLoad {
@@ -398,40 +402,42 @@ impl Load for StreamLoad {
             let grid = self.grid(&client);
             let partitions = grid.ready().await;
             client.host.emit(StreamEvent::Began { row_bytes: self.params.row.0 });
-            lock(&self.told).resize_with(partitions as usize, Told::default);
+            lock(&self.outcomes).resize_with(partitions as usize, BatchOutcomes::default);
             let mut indexed = true;
             if self.params.index == Index::Before {
-                indexed = self.index(&client, &grid, partitions).await;
+                indexed = self.build_index(&client, &grid, partitions).await;
             }
             let thread = client.host.thread("main");
-            let lanes = (0..partitions).map(|_| Lane::default()).collect();
+            let lanes = (0..partitions).map(|_| PartitionQueue::default()).collect();
             let stream = Arc::new(Stream {
                 load: self.clone(),
                 client: client.clone(),
                 grid: grid.clone(),
                 thread: thread.clone(),
-                state: Mutex::new(State { lanes, ..State::default() }),
-                answered: Notify::new(),
-                greedy: client.host.planted(Plant("demand_ignored")),
+                state: Mutex::new(State { partitions: lanes, ..State::default() }),
+                batch_finished: Notify::new(),
+                ignores_demand: client.host.planted(Plant("demand_ignored")),
             });
-            let _flushing = Until(vec![thread.spawn("stream_flush", stream.clone().flush())]);
+            let _flushing =
+                CancelOnDrop(vec![thread.spawn("stream_flush", stream.clone().flush())]);
             let rows = self.params.rows;
             let parts = self.params.parts;
             for part in 0..parts {
                 stream.run(rows * part / parts, rows * (part + 1) / parts).await;
             }
-            let done =
-                |told: &Told| told.done.iter().map(|rows| u64::from(rows.count())).sum::<u64>();
-            let there = lock(&self.told).iter().map(done).sum();
+            let done = |outcomes: &BatchOutcomes| {
+                outcomes.acked.iter().map(|rows| u64::from(rows.count())).sum::<u64>()
+            };
+            let stored = lock(&self.outcomes).iter().map(done).sum();
             if lock(&stream.state).gave_up {
-                client.host.emit(StreamEvent::GaveUp { rows: there, of: rows });
+                client.host.emit(StreamEvent::GaveUp { rows: stored, of: rows });
             } else {
                 client.host.emit(StreamEvent::Streamed { rows });
                 if self.params.index == Index::After {
-                    indexed = self.index(&client, &grid, partitions).await;
+                    indexed = self.build_index(&client, &grid, partitions).await;
                 }
                 if indexed {
-                    client.host.emit(StreamEvent::Loaded { rows: there });
+                    client.host.emit(StreamEvent::Loaded { rows: stored });
                 }
             }
             self.compare(&client, &grid).await;
@@ -446,7 +452,7 @@ impl Load for StreamLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        let none_acked = lock(&self.told).iter().all(|told| told.done.is_empty());
+        let none_acked = lock(&self.outcomes).iter().all(|outcomes| outcomes.acked.is_empty());
         none_acked.then(|| "no batch of `data_streamer` was acknowledged".to_string())
     }
 }
@@ -466,7 +472,7 @@ mod tests {
         ) {
             let flat = |set: &BTreeSet<u64>| set.iter().copied().collect::<Vec<_>>();
             let expected = rows.iter().filter(|r| !a.contains(r) && !b.contains(r)).count();
-            prop_assert_eq!(absent(&flat(&rows), &[&flat(&a), &flat(&b)]), expected as u64);
+            prop_assert_eq!(count_absent(&flat(&rows), &[&flat(&a), &flat(&b)]), expected as u64);
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Mutex;
 
 use seed::workload::{Client, RunProbe};
-use store::client::{LATE, NOBODY, Outcome, STRANGERS};
+use store::client::{NO_LEADER, NO_REPLY, Outcome, UNKNOWN_LEADER};
 
 use crate::common::mutex::lock;
 
@@ -21,7 +21,7 @@ struct Tally {
     /// The number of requests that are in flight or timed out.
     unanswered: u64,
     applied: bool,
-    last_refusal: Option<&'static str>,
+    last_rejection: Option<&'static str>,
 }
 
 impl AdminRequests {
@@ -36,10 +36,10 @@ impl AdminRequests {
     pub(crate) fn ended(&self, outcome: &Outcome) {
         let mut tally = lock(&self.0);
         match outcome {
-            Outcome::Unknown | Outcome::Fail(LATE | NOBODY | STRANGERS) => return,
+            Outcome::Unknown | Outcome::Fail(NO_LEADER | NO_REPLY | UNKNOWN_LEADER) => return,
             Outcome::Ok { .. } => tally.applied = true,
-            Outcome::Fail(why) => tally.last_refusal = Some(why),
-            Outcome::Mismatch { .. } => tally.last_refusal = Some("version mismatch"),
+            Outcome::Fail(why) => tally.last_rejection = Some(why),
+            Outcome::Mismatch { .. } => tally.last_rejection = Some("version mismatch"),
         }
         tally.unanswered -= 1;
     }
@@ -52,7 +52,7 @@ impl AdminRequests {
         if tally.applied || (tally.unanswered > 0 && probe.faults_had_effect()) {
             return None;
         }
-        Some(match tally.last_refusal {
+        Some(match tally.last_rejection {
             Some(why) => format!("refused ({why})"),
             None => {
                 "no response before `within` or the load ended, although no fault had an effect"

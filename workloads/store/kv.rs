@@ -14,18 +14,18 @@ use bytes::Bytes;
 use host::Rng;
 use seed::event::OpEnd;
 use seed::workload::Client;
-use store::client::{Client as Store, Found, Manners, Outcome, Pauses, Twice};
+use store::client::{Client as Store, DuplicateRequest, GetResult, Outcome, Pauses, RetryPolicy};
 
 use crate::common::mutex::lock;
-use crate::common::values::STARTS;
+use crate::common::values::START_OFFSETS;
 
 /// The value id reported for a corrupt value.
-const DAMAGED: u64 = u64::MAX;
+const CORRUPT: u64 = u64::MAX;
 
 /// Samples a value: first its size, then its offset in `pool`.
-pub(crate) fn draw_value(pool: &Bytes, (least, most): (u64, u64), rng: &mut Rng) -> Bytes {
-    let len = rng.between(least, most) as usize;
-    let start = rng.below(STARTS as u64) as usize;
+pub(crate) fn sample_value(pool: &Bytes, (min, max): (u64, u64), rng: &mut Rng) -> Bytes {
+    let len = rng.between(min, max) as usize;
+    let start = rng.below(START_OFFSETS as u64) as usize;
     pool.slice(start..start + len)
 }
 
@@ -36,27 +36,33 @@ pub(crate) fn ops(client: u64, clients: u64, count: u64) -> impl Iterator<Item =
 
 /// Creates a store client with the retry policy `default_policy`. Active faults can override the
 /// policy. A client that a fault hurries retries without backoff.
-pub(crate) fn dial(client: &Client, usual: Manners) -> Store {
-    let urged = client.clone();
-    let ways = move || {
-        let urges = urged.urges();
-        let pauses = if urges.hurry.is_some() { Pauses::None } else { usual.pauses };
-        let twice = urges.repeat.map(|(after, elsewhere)| Twice { after, elsewhere });
-        Manners { each: urges.hurry.or(usual.each), pauses, twice, once: usual.once }
+pub(crate) fn connect(client: &Client, default_policy: RetryPolicy) -> Store {
+    let handle = client.clone();
+    let current_policy = move || {
+        let urges = handle.urges();
+        let pauses = if urges.hurry.is_some() { Pauses::None } else { default_policy.pauses };
+        let twice = urges.repeat.map(|(after, elsewhere)| DuplicateRequest { after, elsewhere });
+        RetryPolicy {
+            each: urges.hurry.or(default_policy.each),
+            pauses,
+            twice,
+            once: default_policy.once,
+        }
     };
-    Store::new(client.host.clone(), client.members.clone(), client.number).behaving(ways)
+    Store::new(client.host.clone(), client.members.clone(), client.number)
+        .with_retry_policy(current_policy)
 }
 
 /// Builds a retry policy from the parameters `attempt` and `backoff`. An `attempt` of zero selects
 /// the default timeout.
-pub(crate) fn manners(attempt: Duration, backoff: bool) -> Manners {
+pub(crate) fn retry_policy(attempt: Duration, backoff: bool) -> RetryPolicy {
     let each = (!attempt.is_zero()).then_some(attempt);
     let pauses = if backoff { Pauses::Growing } else { Pauses::None };
-    Manners { each, pauses, ..Manners::default() }
+    RetryPolicy { each, pauses, ..RetryPolicy::default() }
 }
 
 /// Returns the recorded outcome and version of a command. A version mismatch counts as a failure.
-pub(crate) fn end(outcome: &Outcome) -> (OpEnd, u64) {
+pub(crate) fn op_end(outcome: &Outcome) -> (OpEnd, u64) {
     match outcome {
         Outcome::Ok { version } => (OpEnd::Ok, *version),
         Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpEnd::Fail, 0),
@@ -71,19 +77,19 @@ pub(crate) fn value_id(client: u64, op: u64) -> u64 {
 
 /// The keys and values that the clients of one run have used. Clones share the same state.
 #[derive(Clone, Default)]
-pub(crate) struct Ledger(Arc<Mutex<Asked>>);
+pub(crate) struct KeyTracker(Arc<Mutex<TrackedKeys>>);
 
 #[derive(Default)]
-struct Asked {
+struct TrackedKeys {
     /// Maps each key to the first client that used it. That client reads it back.
     keys: BTreeMap<String, u64>,
     /// The written values, by value id.
     values: BTreeMap<u64, Bytes>,
 }
 
-impl Ledger {
+impl KeyTracker {
     /// Records that `client` uses `key`.
-    pub(crate) fn key(&self, client: u64, key: &str) {
+    pub(crate) fn record_key(&self, client: u64, key: &str) {
         let keys = &mut lock(&self.0).keys;
         if !keys.contains_key(key) {
             keys.insert(key.to_string(), client);
@@ -91,34 +97,34 @@ impl Ledger {
     }
 
     /// Records that a client is about to write `value` with this `id`.
-    pub(crate) fn value(&self, id: u64, value: &Bytes) {
+    pub(crate) fn record_value(&self, id: u64, value: &Bytes) {
         lock(&self.0).values.insert(id, value.clone());
     }
 
     /// Returns the id of a value that was read, or `CORRUPT` if its bytes differ from those written
     /// with that id.
-    pub(crate) fn recognise(&self, client: u64, op: u64, read: &Bytes) -> u64 {
+    pub(crate) fn identify(&self, client: u64, op: u64, read: &Bytes) -> u64 {
         let id = value_id(client, op);
         let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
         match lock(&self.0).values.get(&id) {
             Some(written) if shared(written, read) || written == read => id,
-            Some(_) => DAMAGED,
+            Some(_) => CORRUPT,
             None => id,
         }
     }
 
     /// Reads back the keys that `client` was the first to use, with a timeout of `within` per key.
     pub(crate) async fn read_back(&self, client: &Client, within: Duration) {
-        let mut store = dial(client, Manners::default());
+        let mut store = connect(client, RetryPolicy::default());
         let all = lock(&self.0).keys.clone();
         for (key, _) in all.iter().filter(|(_, reader)| **reader == client.number) {
             match store.get(key.as_bytes(), within).await {
-                Found::Value { version, client: writer, op, value } => {
-                    let id = self.recognise(writer, op, &value);
+                GetResult::Value { version, client: writer, op, value } => {
+                    let id = self.identify(writer, op, &value);
                     client.read_back(key, Some((version, id)));
                 }
-                Found::Missing => client.read_back(key, None),
-                Found::Fail(_) => client.read_back_failed(key),
+                GetResult::Missing => client.read_back(key, None),
+                GetResult::Fail(_) => client.read_back_failed(key),
             }
         }
     }
@@ -141,7 +147,8 @@ mod tests {
     fn sampled_value_is_a_slice_of_the_pool() {
         let pool = POOL.as_ptr() as usize..POOL.as_ptr() as usize + POOL.len();
         for seed in 0..20 {
-            let value = draw_value(&POOL, (16_000_000, 16_000_000), &mut Rng::from_key([seed; 32]));
+            let value =
+                sample_value(&POOL, (16_000_000, 16_000_000), &mut Rng::from_key([seed; 32]));
             assert_eq!(value.len(), 16_000_000);
             assert!(pool.contains(&(value.as_ptr() as usize)));
         }
@@ -149,11 +156,11 @@ mod tests {
 
     #[test]
     fn corrupt_value_is_detected() {
-        let ledger = Ledger::default();
+        let tracker = KeyTracker::default();
         let id = value_id(1, 5);
-        ledger.value(id, &Bytes::from_static(b"noise"));
-        assert_eq!(ledger.recognise(1, 5, &Bytes::from(b"noise".to_vec())), id);
-        assert_eq!(ledger.recognise(1, 5, &Bytes::from_static(b"noisy")), DAMAGED);
-        assert_eq!(ledger.recognise(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
+        tracker.record_value(id, &Bytes::from_static(b"noise"));
+        assert_eq!(tracker.identify(1, 5, &Bytes::from(b"noise".to_vec())), id);
+        assert_eq!(tracker.identify(1, 5, &Bytes::from_static(b"noisy")), CORRUPT);
+        assert_eq!(tracker.identify(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
     }
 }

@@ -20,13 +20,13 @@ use host::Rng;
 use host::unit::{Ratio, Size, Span};
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
-use store::client::{Client as Store, Found, Item, Listing, Manners, Outcome};
+use store::client::{Client as Store, GetResult, Item, Listing, Outcome, RetryPolicy};
 
 use crate::common::per_run::PerRun;
 use crate::common::progress::Progress;
 use crate::common::timing;
 use crate::common::values;
-use crate::store::kv::{self, Ledger, value_id};
+use crate::store::kv::{self, KeyTracker, value_id};
 
 host::settings! {
     /// The parameters of `kv_mixed`.
@@ -71,7 +71,7 @@ pub const ABOUT: &str = "Clients run put, delete, compare-and-set, get and range
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let sizes = values::sizes(params.value, params.value_max)?;
-    let all: u32 = params.shares().iter().map(|(_, share)| share.0).sum();
+    let all: u32 = params.fractions().iter().map(|(_, fraction)| fraction.0).sum();
     if all > 1_000_000 {
         let all = f64::from(all) / 10_000.0;
         return Err(format!(
@@ -86,7 +86,7 @@ fn load(params: &Params, sizes: (u64, u64)) -> MixedLoad {
     MixedLoad {
         params: params.clone(),
         sizes,
-        ledger: Ledger::default(),
+        tracker: KeyTracker::default(),
         progress: Progress::default(),
     }
 }
@@ -103,14 +103,14 @@ enum Kind {
 }
 
 /// The maximum number of keys that one range operation reads.
-const SLICE: u64 = 16;
+const MAX_RANGE_KEYS: u64 = 16;
 
 impl Params {
-    fn manners(&self) -> Manners {
-        kv::manners(self.attempt, self.backoff)
+    fn retry_policy(&self) -> RetryPolicy {
+        kv::retry_policy(self.attempt, self.backoff)
     }
 
-    fn shares(&self) -> [(Kind, Ratio); 5] {
+    fn fractions(&self) -> [(Kind, Ratio); 5] {
         [
             (Kind::Get, self.gets),
             (Kind::Delete, self.deletes),
@@ -121,8 +121,8 @@ impl Params {
     }
 
     fn kind(&self, mut roll: u32) -> Kind {
-        for (kind, share) in self.shares() {
-            match roll.checked_sub(share.0) {
+        for (kind, fraction) in self.fractions() {
+            match roll.checked_sub(fraction.0) {
                 Some(rest) => roll = rest,
                 None => return kind,
             }
@@ -145,7 +145,7 @@ impl Params {
 /// One sampled operation. All fields are sampled for every kind, so changing the percentages
 /// changes only the kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Asked {
+struct SampledOp {
     op: u64,
     kind: Kind,
     key: u64,
@@ -161,7 +161,7 @@ struct Asked {
 struct MixedLoad {
     params: Params,
     sizes: (u64, u64),
-    ledger: Ledger,
+    tracker: KeyTracker,
     progress: Progress,
 }
 
@@ -175,46 +175,46 @@ struct Worker<'a> {
 }
 
 impl MixedLoad {
-    fn draw(&self, members: usize, op: u64, rng: &mut Rng) -> Asked {
+    fn sample(&self, members: usize, op: u64, rng: &mut Rng) -> SampledOp {
         let kind = self.params.kind(rng.below(1_000_000) as u32);
-        Asked {
+        SampledOp {
             op,
             kind,
             key: rng.below(self.params.key_space),
-            value: kv::draw_value(&values::POOL, self.sizes, rng),
-            keys: rng.between(1, SLICE),
+            value: kv::sample_value(&values::POOL, self.sizes, rng),
+            keys: rng.between(1, MAX_RANGE_KEYS),
             member: rng.below(members as u64) as usize,
-            pause: timing::draw_span(self.params.think, rng),
+            pause: timing::sample_span(self.params.think, rng),
         }
     }
 }
 
 impl Worker<'_> {
-    async fn ask(&mut self, asked: &Asked) {
-        let key = self.load.params.name(asked.key);
-        if !matches!(asked.kind, Kind::Range | Kind::Transfer) {
-            self.load.ledger.key(self.client.number, &key);
+    async fn execute(&mut self, sampled: &SampledOp) {
+        let key = self.load.params.name(sampled.key);
+        if !matches!(sampled.kind, Kind::Range | Kind::Transfer) {
+            self.load.tracker.record_key(self.client.number, &key);
         }
-        match asked.kind {
-            Kind::Put | Kind::CompareAndSet | Kind::Delete => self.command(asked, key).await,
-            Kind::Get => self.get(asked, key).await,
-            Kind::Range => self.range(asked).await,
-            Kind::Transfer => self.transfer(asked).await,
+        match sampled.kind {
+            Kind::Put | Kind::CompareAndSet | Kind::Delete => self.command(sampled, key).await,
+            Kind::Get => self.get(sampled, key).await,
+            Kind::Range => self.range(sampled).await,
+            Kind::Transfer => self.transfer(sampled).await,
         }
     }
 
-    async fn command(&mut self, asked: &Asked, key: String) {
-        let op = asked.op;
+    async fn command(&mut self, sampled: &SampledOp, key: String) {
+        let op = sampled.op;
         let within = self.load.params.within;
-        let (id, value) = match asked.kind {
+        let (id, value) = match sampled.kind {
             Kind::Delete => (0, Bytes::new()),
-            _ => (value_id(self.client.number, op), asked.value.clone()),
+            _ => (value_id(self.client.number, op), sampled.value.clone()),
         };
         if id > 0 {
-            self.load.ledger.value(id, &value);
+            self.load.tracker.record_value(id, &value);
         }
         let store = &mut self.store;
-        let outcome = match asked.kind {
+        let outcome = match sampled.kind {
             Kind::Delete => {
                 self.client.invoked(op, "delete", &key, id);
                 store.delete(key.as_bytes(), op, within).await
@@ -230,11 +230,11 @@ impl Worker<'_> {
                 store.put(key.as_bytes(), op, value, within).await
             }
         };
-        let (end, version) = kv::end(&outcome);
+        let (end, version) = kv::op_end(&outcome);
         self.load.progress.note(end == OpEnd::Ok);
         self.client.returned(op, end, version, id);
         match outcome {
-            Outcome::Ok { .. } if asked.kind == Kind::Delete => self.seen.insert(key, 0),
+            Outcome::Ok { .. } if sampled.kind == Kind::Delete => self.seen.insert(key, 0),
             Outcome::Ok { version } | Outcome::Mismatch { version } => {
                 self.seen.insert(key, version)
             }
@@ -242,63 +242,63 @@ impl Worker<'_> {
         };
     }
 
-    async fn get(&mut self, asked: &Asked, key: String) {
-        self.client.invoked(asked.op, "get", &key, 0);
+    async fn get(&mut self, sampled: &SampledOp, key: String) {
+        self.client.invoked(sampled.op, "get", &key, 0);
         let found = match self.store.get(key.as_bytes(), self.load.params.within).await {
-            Found::Value { version, client, op, value } => {
-                Some((version, self.load.ledger.recognise(client, op, &value)))
+            GetResult::Value { version, client, op, value } => {
+                Some((version, self.load.tracker.identify(client, op, &value)))
             }
-            Found::Missing => None,
-            Found::Fail(_) => return self.client.returned(asked.op, OpEnd::Fail, 0, 0),
+            GetResult::Missing => None,
+            GetResult::Fail(_) => return self.client.returned(sampled.op, OpEnd::Fail, 0, 0),
         };
         self.load.progress.note(true);
-        self.client.read(asked.op, &key, found);
+        self.client.read(sampled.op, &key, found);
         let (version, id) = found.unwrap_or((0, 0));
-        self.client.returned(asked.op, OpEnd::Ok, version, id);
+        self.client.returned(sampled.op, OpEnd::Ok, version, id);
         self.seen.insert(key, version);
     }
 
-    async fn range(&mut self, asked: &Asked) {
-        let keys = self.load.params.slice(asked.key, asked.keys);
+    async fn range(&mut self, sampled: &SampledOp) {
+        let keys = self.load.params.slice(sampled.key, sampled.keys);
         let first = &keys[0];
         let last = &keys[keys.len() - 1];
-        self.client.invoked(asked.op, "range", &format!("{first}..{last}"), 0);
+        self.client.invoked(sampled.op, "range", &format!("{first}..{last}"), 0);
         // The smallest key after `last`, as the exclusive end of the range.
-        let behind = format!("{last}\0");
+        let range_end = format!("{last}\0");
         let from = first.as_bytes();
-        let to = behind.as_bytes();
+        let to = range_end.as_bytes();
         let limit = keys.len() as u32;
         match self.store.range(from, to, limit, self.load.params.within).await {
             Listing::Items { items, more } => {
                 self.load.progress.note(true);
-                let reached = reached(&keys, &items, more);
-                for key in keys.into_iter().take(reached) {
+                let covered = covered_keys(&keys, &items, more);
+                for key in keys.into_iter().take(covered) {
                     let item = items.iter().find(|item| item.key == key.as_bytes());
                     let found = item.map(|item| {
-                        let id = self.load.ledger.recognise(item.client, item.op, &item.value);
+                        let id = self.load.tracker.identify(item.client, item.op, &item.value);
                         (item.version, id)
                     });
-                    self.client.read(asked.op, &key, found);
+                    self.client.read(sampled.op, &key, found);
                     self.seen.insert(key, found.map_or(0, |(version, _)| version));
                 }
-                self.client.returned(asked.op, OpEnd::Ok, 0, 0);
+                self.client.returned(sampled.op, OpEnd::Ok, 0, 0);
             }
-            Listing::Fail(_) => self.client.returned(asked.op, OpEnd::Fail, 0, 0),
+            Listing::Fail(_) => self.client.returned(sampled.op, OpEnd::Fail, 0, 0),
         }
     }
 
-    async fn transfer(&mut self, asked: &Asked) {
-        let member = &self.client.members.all[asked.member];
-        self.client.invoked(asked.op, "transfer", &member.name, 0);
+    async fn transfer(&mut self, sampled: &SampledOp) {
+        let member = &self.client.members.all[sampled.member];
+        self.client.invoked(sampled.op, "transfer", &member.name, 0);
         let outcome = self.store.transfer(member.id, self.load.params.within).await;
-        let (end, version) = kv::end(&outcome);
+        let (end, version) = kv::op_end(&outcome);
         self.load.progress.note(end == OpEnd::Ok);
-        self.client.returned(asked.op, end, version, 0);
+        self.client.returned(sampled.op, end, version, 0);
     }
 }
 
 /// Returns how many of `keys` a possibly truncated range response covers.
-fn reached(keys: &[String], items: &[Item], more: bool) -> usize {
+fn covered_keys(keys: &[String], items: &[Item], more: bool) -> usize {
     match (more, items.last()) {
         (false, _) => keys.len(),
         (true, None) => 0,
@@ -310,25 +310,25 @@ impl Load for MixedLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             self.progress.start(&client);
-            let store = kv::dial(&client, self.params.manners());
+            let store = kv::connect(&client, self.params.retry_policy());
             let mut worker = Worker { load: &self, client: &client, store, seen: BTreeMap::new() };
-            timing::begin(&client, self.params.stagger).await;
+            timing::stagger_start(&client, self.params.stagger).await;
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let members = client.members.all.len();
-                let asked = self.draw(members, op, &mut client.host.rng("load", op));
+                let sampled = self.sample(members, op, &mut client.host.rng("load", op));
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
                 if !client.skips(op) {
-                    worker.ask(&asked).await;
+                    worker.execute(&sampled).await;
                 }
-                client.host.clock().sleep(asked.pause).await;
+                client.host.clock().sleep(sampled.pause).await;
             }
         })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.ledger.read_back(&client, self.read_back_timeout()).await })
+        Box::pin(async move { self.tracker.read_back(&client, self.read_back_timeout()).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -353,10 +353,10 @@ mod tests {
         load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
     }
 
-    fn draw(load: &MixedLoad, op: u64) -> Asked {
+    fn sample(load: &MixedLoad, op: u64) -> SampledOp {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&op.to_le_bytes());
-        load.draw(3, op, &mut Rng::from_key(key))
+        load.sample(3, op, &mut Rng::from_key(key))
     }
 
     #[test]
@@ -365,7 +365,7 @@ mod tests {
             with(&[("gets", "20%"), ("deletes", "10%"), ("cas", "30%"), ("transfers", "1%")]);
         let mut kinds = BTreeMap::new();
         for op in 0..2_000 {
-            *kinds.entry(draw(&load, op).kind).or_insert(0_i32) += 1;
+            *kinds.entry(sample(&load, op).kind).or_insert(0_i32) += 1;
         }
         let near =
             |kind, want: i32| assert!((kinds[&kind] - want).abs() < 100, "{kind:?}: {kinds:?}");
@@ -382,9 +382,9 @@ mod tests {
         let some = with(&[]);
         let none = with(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
         for op in 0..50 {
-            let a = draw(&some, op);
-            let b = draw(&none, op);
-            assert_eq!(Asked { kind: Kind::Put, ..a }, Asked { kind: Kind::Put, ..b });
+            let a = sample(&some, op);
+            let b = sample(&none, op);
+            assert_eq!(SampledOp { kind: Kind::Put, ..a }, SampledOp { kind: Kind::Put, ..b });
         }
     }
 
@@ -408,10 +408,10 @@ mod tests {
             op: 1,
             value: Bytes::new(),
         };
-        assert_eq!(reached(&keys, &[], false), 4);
-        assert_eq!(reached(&keys, &[], true), 0);
-        assert_eq!(reached(&keys, &[item("k2")], true), 2);
-        assert_eq!(reached(&keys, &[item("k1"), item("k4")], true), 4);
+        assert_eq!(covered_keys(&keys, &[], false), 4);
+        assert_eq!(covered_keys(&keys, &[], true), 0);
+        assert_eq!(covered_keys(&keys, &[item("k2")], true), 2);
+        assert_eq!(covered_keys(&keys, &[item("k1"), item("k4")], true), 4);
     }
 
     #[test]
@@ -419,9 +419,9 @@ mod tests {
         let written = |pairs: &[(&str, &str)]| -> Written {
             pairs.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect()
         };
-        let most = written(&[("gets", "75%"), ("transfers", "0%")]);
+        let at_limit = written(&[("gets", "75%"), ("transfers", "0%")]);
         let word = workload("kv_mixed", ABOUT, make);
-        assert!(word.make(&most).is_ok());
+        assert!(word.make(&at_limit).is_ok());
         let (_, why) =
             word.make(&written(&[("gets", "76%")])).err().expect("the parameters are rejected");
         assert!(why.contains("add up to 101%"), "{why}");

@@ -18,13 +18,13 @@ use host::Rng;
 use host::unit::{Ratio, Size, Span};
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
-use store::client::{Client as Store, Manners};
+use store::client::{Client as Store, RetryPolicy};
 
 use crate::common::per_run::PerRun;
 use crate::common::progress::Progress;
 use crate::common::timing;
 use crate::common::values::{self, Content};
-use crate::store::kv::{self, Ledger, value_id};
+use crate::store::kv::{self, KeyTracker, value_id};
 
 host::settings! {
     /// Whether each operation has its own key or uses a shared one.
@@ -73,9 +73,9 @@ host::settings! {
 }
 
 impl Params {
-    fn manners(&self) -> Manners {
+    fn retry_policy(&self) -> RetryPolicy {
         let once = !self.repeats;
-        Manners { once, ..kv::manners(self.attempt, self.backoff) }
+        RetryPolicy { once, ..kv::retry_policy(self.attempt, self.backoff) }
     }
 }
 
@@ -100,7 +100,7 @@ fn load(params: &Params, sizes: (u64, u64)) -> KvLoad {
         params: params.clone(),
         sizes,
         pool,
-        ledger: Ledger::default(),
+        tracker: KeyTracker::default(),
         progress: Progress::default(),
     }
 }
@@ -119,30 +119,30 @@ struct KvLoad {
     sizes: (u64, u64),
     /// The pool from which values are sliced.
     pool: Bytes,
-    ledger: Ledger,
+    tracker: KeyTracker,
     progress: Progress,
 }
 
 impl KvLoad {
     /// Samples an operation for the client called `name`.
-    fn draw(&self, name: &str, op: u64, rng: &mut Rng) -> Put {
-        let value = kv::draw_value(&self.pool, self.sizes, rng);
+    fn sample(&self, name: &str, op: u64, rng: &mut Rng) -> Put {
+        let value = kv::sample_value(&self.pool, self.sizes, rng);
         let shared = rng.below(self.params.key_space);
         let key = match self.params.keys {
             Keys::Own => format!("{name}-{op}"),
             Keys::Shared => format!("k{shared}"),
         };
-        Put { op, key, value, pause: timing::draw_span(self.params.think, rng) }
+        Put { op, key, value, pause: timing::sample_span(self.params.think, rng) }
     }
 
     async fn put(&self, client: &Client, store: &mut Store, put: &Put) {
         let id = value_id(client.number, put.op);
-        self.ledger.key(client.number, &put.key);
-        self.ledger.value(id, &put.value);
+        self.tracker.record_key(client.number, &put.key);
+        self.tracker.record_value(id, &put.value);
         client.invoked(put.op, "put", &put.key, id);
         let within = self.params.within;
         let outcome = store.put(put.key.as_bytes(), put.op, put.value.clone(), within).await;
-        let (end, version) = kv::end(&outcome);
+        let (end, version) = kv::op_end(&outcome);
         self.progress.note(end == OpEnd::Ok);
         client.returned(put.op, end, version, id);
     }
@@ -153,22 +153,22 @@ impl Load for KvLoad {
         Box::pin(async move {
             self.progress.start(&client);
             let host = client.host.clone();
-            let mut store = kv::dial(&client, self.params.manners());
+            let mut store = kv::connect(&client, self.params.retry_policy());
             if self.params.connects_first {
                 store.connect(self.params.within).await;
             }
-            timing::begin(&client, self.params.stagger).await;
+            timing::stagger_start(&client, self.params.stagger).await;
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
-                let put = self.draw(host.name(), op, &mut host.rng("load", op));
-                let asked = self.params.paced.then(|| host.now());
+                let put = self.sample(host.name(), op, &mut host.rng("load", op));
+                let started = self.params.paced.then(|| host.now());
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
                 if !client.skips(op) {
                     self.put(&client, &mut store, &put).await;
                 }
-                match asked {
-                    Some(asked) => host.clock().sleep_until(asked + put.pause).await,
+                match started {
+                    Some(started) => host.clock().sleep_until(started + put.pause).await,
                     None => host.clock().sleep(put.pause).await,
                 }
             }
@@ -176,7 +176,7 @@ impl Load for KvLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.ledger.read_back(&client, self.read_back_timeout()).await })
+        Box::pin(async move { self.tracker.read_back(&client, self.read_back_timeout()).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -202,25 +202,25 @@ mod tests {
         load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
     }
 
-    fn draw(load: &KvLoad, op: u64) -> Put {
-        load.draw("c3", op, &mut Rng::from_key([op as u8; 32]))
+    fn sample(load: &KvLoad, op: u64) -> Put {
+        load.sample("c3", op, &mut Rng::from_key([op as u8; 32]))
     }
 
     #[test]
     fn value_size_and_key_follow_the_parameters() {
-        let fixed = draw(&with(&[("value", "16MB")]), 7);
+        let fixed = sample(&with(&[("value", "16MB")]), 7);
         assert_eq!((fixed.key.as_str(), fixed.value.len()), ("c3-7", 16_000_000));
         let varied = with(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
-        let sizes: BTreeSet<usize> = (0..20).map(|op| draw(&varied, op).value.len()).collect();
+        let sizes: BTreeSet<usize> = (0..20).map(|op| sample(&varied, op).value.len()).collect();
         assert!(sizes.len() > 10 && sizes.iter().all(|s| (1_000..=2_000_000).contains(s)));
-        assert!(draw(&varied, 1).key.starts_with('k'));
+        assert!(sample(&varied, 1).key.starts_with('k'));
     }
 
     #[test]
     fn content_affects_only_the_bytes() {
-        let noise = draw(&with(&[("value", "10KB")]), 7);
+        let noise = sample(&with(&[("value", "10KB")]), 7);
         let settings = [("value", "10KB"), ("content", "pattern"), ("random_share", "1%")];
-        let pattern = draw(&with(&settings), 7);
+        let pattern = sample(&with(&settings), 7);
         assert_eq!((noise.key, noise.pause), (pattern.key, pattern.pause));
         assert_eq!(noise.value.len(), pattern.value.len());
         let letters = |value: &Bytes| value.iter().filter(|b| b.is_ascii_uppercase()).count();

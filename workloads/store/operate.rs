@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use host::settings::Setting;
 use host::unit::show;
-use host::{Event, Facts, Weight};
+use host::{DigestWriter, Event, Weight};
 use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Named, Workload};
+use seed::workload::{Client, ClientFuture, HostParam, Load, Workload};
 use store::client::{Client as Store, Membership, Outcome, Target};
 
 use crate::common::per_run::PerRun;
@@ -39,9 +39,9 @@ host::settings! {
         /// leadership to it.
         act: Act = "transfer";
         /// The member that the action applies to.
-        member: Named = "n1";
+        member: HostParam = "n1";
         /// The new member that replaces `member`, with `act = "replace"`.
-        by: Named = "";
+        by: HostParam = "";
         /// Whether a new voter has to catch up as a learner first.
         catch_up: bool = "on";
         /// The timeout of each of the operator's requests, including retries.
@@ -66,7 +66,7 @@ impl Event for Operated {
         self.0.clone()
     }
 
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         facts.word(&self.0);
     }
 
@@ -124,17 +124,17 @@ impl Params {
 
     /// Whether the action applies to the current membership. `member` must be in the cluster unless
     /// it is being added, and its replacement must not be a voter yet.
-    fn suits(&self, now: &Membership) -> bool {
-        let belongs = now.voters.iter().chain(&now.learners).any(|id| *id == self.member.0);
+    fn is_applicable(&self, current: &Membership) -> bool {
+        let belongs = current.voters.iter().chain(&current.learners).any(|id| *id == self.member.0);
         (belongs || matches!(self.act, Act::Add | Act::AddLearner))
-            && !now.voters.contains(&self.by.0)
+            && !current.voters.contains(&self.by.0)
     }
 
     /// Whether the member already has the role that the action would give it.
-    fn is_redundant(&self, now: &Membership) -> bool {
+    fn is_redundant(&self, current: &Membership) -> bool {
         match self.act {
-            Act::Add => now.voters.contains(&self.member.0),
-            Act::AddLearner => now.learners.contains(&self.member.0),
+            Act::Add => current.voters.contains(&self.member.0),
+            Act::AddLearner => current.learners.contains(&self.member.0),
             Act::Remove | Act::Replace | Act::Transfer => false,
         }
     }
@@ -146,7 +146,7 @@ impl Params {
         }
         client.invoked(0, "change", "members", 0);
         match store.members(self.within).await {
-            Ok(now) if !self.suits(&now) => {
+            Ok(now) if !self.is_applicable(&now) => {
                 Outcome::Fail("members are not as the act takes them to be")
             }
             Ok(now) if self.is_redundant(&now) => {
@@ -167,15 +167,15 @@ impl Load for Operator {
             client.host.clock().sleep(self.params.at).await;
             self.requests.issued(&client);
             let outcome =
-                self.params.act(&client, &mut kv::dial(&client, Default::default())).await;
+                self.params.act(&client, &mut kv::connect(&client, Default::default())).await;
             self.requests.ended(&outcome);
-            let (end, version, told) = match outcome {
+            let (end, version, summary) = match outcome {
                 Outcome::Ok { version } => (OpEnd::Ok, version, "done"),
                 Outcome::Unknown => (OpEnd::Unknown, 0, "no answer in time"),
                 Outcome::Fail(why) => (OpEnd::Fail, 0, why),
                 Outcome::Mismatch { .. } => (OpEnd::Fail, 0, "refused"),
             };
-            client.host.emit(Operated(format!("operator: {}, {told}", self.params.describe())));
+            client.host.emit(Operated(format!("operator: {}, {summary}", self.params.describe())));
             client.returned(0, end, version, 0);
         })
     }
@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn action_changes_only_the_named_members() {
         let after = |act, member, by| {
-            let params = Params { act, member: Named(member), by: Named(by), ..Params::default() };
+            let params =
+                Params { act, member: HostParam(member), by: HostParam(by), ..Params::default() };
             let now =
                 Membership { voters: vec![1, 2, 3], learners: vec![4], ..Membership::default() };
             let Target { voters, learners, .. } = params.target(now);

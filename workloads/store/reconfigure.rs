@@ -54,12 +54,13 @@ pub const ABOUT: &str = "Clients change the cluster's voters and learners, one c
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let clients = params.clients;
-    let start = move || Changes { params: params.clone(), requests: AdminRequests::default() };
+    let start =
+        move || ReconfigureLoad { params: params.clone(), requests: AdminRequests::default() };
     Ok(PerRun { clients, start })
 }
 
 /// The per-run state of the workload.
-struct Changes {
+struct ReconfigureLoad {
     params: Params,
     /// Requests for a membership other than the initial one.
     requests: AdminRequests,
@@ -67,7 +68,7 @@ struct Changes {
 
 /// A requested cluster membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Group {
+struct TargetMembership {
     voters: BTreeSet<u64>,
     learners: BTreeSet<u64>,
 }
@@ -78,14 +79,14 @@ enum Kind {
     Add,
     Remove,
     Replace,
-    Teach,
+    AddLearner,
     Promote,
     Shrink,
     ReplaceAll,
 }
 
 const KINDS: [Kind; 6] =
-    [Kind::Add, Kind::Remove, Kind::Replace, Kind::Teach, Kind::Promote, Kind::Shrink];
+    [Kind::Add, Kind::Remove, Kind::Replace, Kind::AddLearner, Kind::Promote, Kind::Shrink];
 
 /// Picks a random id from `ids`, or returns `None` if the set is empty.
 fn pick(ids: &BTreeSet<u64>, rng: &mut Rng) -> Option<u64> {
@@ -95,51 +96,58 @@ fn pick(ids: &BTreeSet<u64>, rng: &mut Rng) -> Option<u64> {
     }
 }
 
-impl Group {
-    fn begins(hosts: u64, voters: u64) -> Group {
+impl TargetMembership {
+    fn initial(hosts: u64, voters: u64) -> TargetMembership {
         let voters = if voters == 0 { hosts } else { voters.min(hosts) };
-        Group { voters: (1..=voters).collect(), learners: BTreeSet::new() }
+        TargetMembership { voters: (1..=voters).collect(), learners: BTreeSet::new() }
     }
 
     /// Returns the membership after a change of the given `kind`. Returns `None` if the change is
     /// impossible, has no effect, or leaves fewer than `min_voters` voters.
-    fn changed(&self, kind: Kind, hosts: u64, least: usize, rng: &mut Rng) -> Option<Group> {
+    fn with_change(
+        &self,
+        kind: Kind,
+        hosts: u64,
+        min_voters: usize,
+        rng: &mut Rng,
+    ) -> Option<TargetMembership> {
         let mut next = self.clone();
-        let outside: BTreeSet<u64> = (1..=hosts).filter(|id| !self.voters.contains(id)).collect();
-        let idle: BTreeSet<u64> = outside.difference(&self.learners).copied().collect();
+        let non_voters: BTreeSet<u64> =
+            (1..=hosts).filter(|id| !self.voters.contains(id)).collect();
+        let non_members: BTreeSet<u64> = non_voters.difference(&self.learners).copied().collect();
         match kind {
             Kind::Add => {
-                next.voters.insert(pick(&outside, rng)?);
+                next.voters.insert(pick(&non_voters, rng)?);
             }
-            Kind::Remove if self.voters.len() > least => {
+            Kind::Remove if self.voters.len() > min_voters => {
                 next.voters.remove(&pick(&self.voters, rng)?);
             }
             Kind::Replace => {
                 next.voters.remove(&pick(&self.voters, rng)?);
-                next.voters.insert(pick(&outside, rng)?);
+                next.voters.insert(pick(&non_voters, rng)?);
             }
-            Kind::Teach => {
-                next.learners.insert(pick(&idle, rng)?);
+            Kind::AddLearner => {
+                next.learners.insert(pick(&non_members, rng)?);
             }
             Kind::Promote => {
                 next.voters.insert(pick(&self.learners, rng)?);
             }
-            Kind::Shrink if self.voters.len() > least => {
-                while next.voters.len() > least {
+            Kind::Shrink if self.voters.len() > min_voters => {
+                while next.voters.len() > min_voters {
                     next.voters.remove(&pick(&next.voters.clone(), rng)?);
                 }
             }
             Kind::ReplaceAll => {
-                let mut left: BTreeSet<u64> = (1..=hosts).collect();
+                let mut remaining: BTreeSet<u64> = (1..=hosts).collect();
                 next.voters.clear();
                 // Keep as few of the current voters as possible.
-                let mut order: Vec<u64> = outside.into_iter().collect();
+                let mut order: Vec<u64> = non_voters.into_iter().collect();
                 order.iter().for_each(|id| {
-                    left.remove(id);
+                    remaining.remove(id);
                 });
-                while order.len() < least {
-                    let id = pick(&left, rng)?;
-                    left.remove(&id);
+                while order.len() < min_voters {
+                    let id = pick(&remaining, rng)?;
+                    remaining.remove(&id);
                     order.push(id);
                 }
                 next.voters.extend(order);
@@ -148,7 +156,7 @@ impl Group {
             Kind::Remove | Kind::Shrink => return None,
         }
         next.learners.retain(|id| !next.voters.contains(id));
-        (next != *self && next.voters.len() >= least).then_some(next)
+        (next != *self && next.voters.len() >= min_voters).then_some(next)
     }
 
     /// Returns the voters' ids as a bitmask.
@@ -158,36 +166,37 @@ impl Group {
 }
 
 /// One sampled membership change.
-struct Asked {
-    next: Group,
+struct SampledChange {
+    next: TargetMembership,
     catch_up: bool,
     pause: Duration,
 }
 
-impl Changes {
-    fn draw(&self, hosts: u64, group: &Group, rng: &mut Rng) -> Asked {
-        let least = self.params.least as usize;
+impl ReconfigureLoad {
+    fn sample(&self, hosts: u64, group: &TargetMembership, rng: &mut Rng) -> SampledChange {
+        let min_voters = self.params.least as usize;
         let catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
-        let all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
-        let pause = timing::draw_span(self.params.think, rng);
+        let replace_all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
+        let pause = timing::sample_span(self.params.think, rng);
         let first = rng.below(KINDS.len() as u64) as usize;
         // If a kind of change is impossible now, try the next kind.
         let kinds = KINDS.iter().cycle().skip(first).take(KINDS.len()).copied();
-        let kinds = all.then_some(Kind::ReplaceAll).into_iter().chain(kinds);
-        let mut possible = kinds.filter_map(|kind| group.changed(kind, hosts, least, rng));
+        let kinds = replace_all.then_some(Kind::ReplaceAll).into_iter().chain(kinds);
+        let mut possible = kinds.filter_map(|kind| group.with_change(kind, hosts, min_voters, rng));
         let next = possible.next().unwrap_or_else(|| group.clone());
-        Asked { next, catch_up, pause }
+        SampledChange { next, catch_up, pause }
     }
 
-    async fn change(&self, client: &Client, store: &mut Store, op: u64, asked: &Asked) {
-        let Group { voters, learners } = asked.next.clone();
-        let bits = asked.next.bits();
+    async fn change(&self, client: &Client, store: &mut Store, op: u64, sampled: &SampledChange) {
+        let TargetMembership { voters, learners } = sampled.next.clone();
+        let bits = sampled.next.bits();
         client.invoked(op, "change", "members", bits);
         let voters = voters.into_iter().collect();
         let learners = learners.into_iter().collect();
-        let target = Target { voters, learners, catch_up: asked.catch_up, since: None };
-        let initial = Group::begins(client.members.all.len() as u64, self.params.voters);
-        let differs = asked.next != initial;
+        let target = Target { voters, learners, catch_up: sampled.catch_up, since: None };
+        let initial =
+            TargetMembership::initial(client.members.all.len() as u64, self.params.voters);
+        let differs = sampled.next != initial;
         if differs {
             self.requests.issued(client);
         }
@@ -204,21 +213,21 @@ impl Changes {
     }
 }
 
-impl Load for Changes {
+impl Load for ReconfigureLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let host = client.host.clone();
             let hosts = client.members.all.len() as u64;
-            let mut store = kv::dial(&client, Default::default());
-            let mut group = Group::begins(hosts, self.params.voters);
-            timing::begin(&client, self.params.stagger).await;
+            let mut store = kv::connect(&client, Default::default());
+            let mut group = TargetMembership::initial(hosts, self.params.voters);
+            timing::stagger_start(&client, self.params.stagger).await;
             for op in kv::ops(client.index, self.params.clients, self.params.count) {
-                let asked = self.draw(hosts, &group, &mut host.rng("load", op));
+                let sampled = self.sample(hosts, &group, &mut host.rng("load", op));
                 if !client.skips(op) {
-                    self.change(&client, &mut store, op, &asked).await;
-                    host.clock().sleep(asked.pause).await;
+                    self.change(&client, &mut store, op, &sampled).await;
+                    host.clock().sleep(sampled.pause).await;
                 }
-                group = asked.next;
+                group = sampled.next;
             }
         })
     }
@@ -244,12 +253,12 @@ impl Load for Changes {
 mod tests {
     use super::*;
 
-    fn draws(least: u64, count: u8) -> Vec<Group> {
+    fn sample_targets(least: u64, count: u8) -> Vec<TargetMembership> {
         let params = Params { least, ..Params::default() };
-        let load = Changes { params, requests: AdminRequests::default() };
-        let mut group = Group::begins(5, 3);
+        let load = ReconfigureLoad { params, requests: AdminRequests::default() };
+        let mut group = TargetMembership::initial(5, 3);
         let draw = |op: u8| {
-            group = load.draw(5, &group, &mut Rng::from_key([op; 32])).next;
+            group = load.sample(5, &group, &mut Rng::from_key([op; 32])).next;
             group.clone()
         };
         (0..count).map(draw).collect()
@@ -257,7 +266,7 @@ mod tests {
 
     #[test]
     fn targets_always_have_the_minimum_number_of_voters() {
-        for group in draws(3, 200) {
+        for group in sample_targets(3, 200) {
             assert!((3..=5).contains(&group.voters.len()), "{group:?}");
             assert!(group.voters.is_disjoint(&group.learners), "{group:?}");
             assert!(group.voters.union(&group.learners).all(|id| (1..=5).contains(id)));
@@ -266,19 +275,21 @@ mod tests {
 
     #[test]
     fn all_kinds_occur_and_consecutive_targets_differ() {
-        let all = draws(3, 200);
+        let all = sample_targets(3, 200);
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]));
         assert!(all.iter().any(|g| g.voters.len() == 5) && all.iter().any(|g| g.voters.len() == 3));
         assert!(all.iter().any(|g| !g.learners.is_empty()));
-        let gone = |a: &Group, b: &Group| a.voters.difference(&b.voters).count();
+        let gone =
+            |a: &TargetMembership, b: &TargetMembership| a.voters.difference(&b.voters).count();
         assert!(all.windows(2).any(|pair| gone(&pair[0], &pair[1]) >= 2));
-        let promoted = |a: &Group, b: &Group| b.voters.intersection(&a.learners).count();
+        let promoted =
+            |a: &TargetMembership, b: &TargetMembership| b.voters.intersection(&a.learners).count();
         assert!(all.windows(2).any(|pair| promoted(&pair[0], &pair[1]) > 0));
     }
 
     #[test]
     fn voters_are_encoded_as_a_bitmask() {
-        assert_eq!(Group::begins(5, 3).bits(), 0b111);
-        assert_eq!(Group::begins(5, 0).bits(), 0b11111);
+        assert_eq!(TargetMembership::initial(5, 3).bits(), 0b111);
+        assert_eq!(TargetMembership::initial(5, 0).bits(), 0b11111);
     }
 }

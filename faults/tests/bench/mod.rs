@@ -11,7 +11,7 @@ use seed::plan::Plan;
 use seed::registry::{NoParams, Registry, node, workload};
 use seed::run::{Options, leak, run};
 use seed::scenario::Scenario;
-use seed::workload::{Client, ClientFuture, Load, Urges, Workload};
+use seed::workload::{Client, ClientFuture, Load, RetryHints, Workload};
 
 pub const CLASS: Class = Class("toy");
 
@@ -19,24 +19,24 @@ pub fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-pub type Told<T> = Arc<Mutex<Vec<T>>>;
+pub type Recorder<T> = Arc<Mutex<Vec<T>>>;
 
-pub fn told<T: Clone>(told: &Told<T>) -> Vec<T> {
+pub fn recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
     told.lock().unwrap().clone()
 }
 
 /// A sample of a client's retry hints: (client number, milliseconds since it started, hints).
-pub type Urged = (u64, u64, Urges);
+pub type HintSample = (u64, u64, RetryHints);
 
 /// A workload that runs until the scenario ends. If `samples` is set, each client records its retry
 /// hints every 10 ms.
 #[derive(Clone)]
-struct Lasts {
+struct IdleWorkload {
     clients: u64,
-    asks: Option<Told<Urged>>,
+    samples: Option<Recorder<HintSample>>,
 }
 
-impl Workload for Lasts {
+impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         self.clients
     }
@@ -45,15 +45,15 @@ impl Workload for Lasts {
     }
 }
 
-impl Load for Lasts {
+impl Load for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.invoked(0, "nothing", "k", 0);
             client.returned(0, seed::event::OpEnd::Ok, 1, 0);
-            let Some(told) = &self.asks else { return std::future::pending().await };
+            let Some(samples) = &self.samples else { return std::future::pending().await };
             let clock = client.host.clock();
             for n in 0.. {
-                told.lock().unwrap().push((client.number, n * 10, client.urges()));
+                samples.lock().unwrap().push((client.number, n * 10, client.urges()));
                 clock.sleep(ms(10)).await;
             }
         })
@@ -64,7 +64,7 @@ impl Load for Lasts {
 }
 
 thread_local! {
-    pub static URGED: Told<Urged> = Told::default();
+    pub static URGED: Recorder<HintSample> = Recorder::default();
 }
 
 /// Returns a registry with the node `run`, both test workloads and all faults.
@@ -77,9 +77,11 @@ where
     leak(Registry {
         nodes: vec![node("toy", "Under test.", &[], &[], |_| Ok(()), run)],
         workloads: vec![
-            workload("waits", "Never ends.", |_: NoParams| Ok(Lasts { clients: 1, asks: None })),
+            workload("waits", "Never ends.", |_: NoParams| {
+                Ok(IdleWorkload { clients: 1, samples: None })
+            }),
             workload("watches", "Never ends.", |_: NoParams| {
-                Ok(Lasts { clients: 4, asks: Some(URGED.with(Arc::clone)) })
+                Ok(IdleWorkload { clients: 4, samples: Some(URGED.with(Arc::clone)) })
             }),
         ],
         faults: faults::words(),
@@ -88,38 +90,41 @@ where
 }
 
 /// Like `registry`, but also passes the node shared state in which to record its observations.
-pub fn telling<S, F, R>(run: R) -> (&'static Registry, S)
+pub fn recording_registry<S, F, R>(run: R) -> (&'static Registry, S)
 where
     S: Clone + Default + Send + Sync + 'static,
     F: Future<Output = std::io::Result<()>> + Send + 'static,
     R: Fn(Host, S) -> F + Clone + Send + Sync + 'static,
 {
-    let story = S::default();
-    let tells = story.clone();
-    (registry(move |host, _| run(host, tells.clone())), story)
+    let recorder = S::default();
+    let node_recorder = recorder.clone();
+    (registry(move |host, _| run(host, node_recorder.clone())), recorder)
 }
 
 /// A small scenario: its duration keys as TOML, host count, workload kind and profile overrides.
 #[derive(Clone, Copy)]
-pub struct Toy<'a> {
+pub struct TestScenario<'a> {
     pub times: &'a str,
     pub hosts: u64,
-    pub load: &'a str,
+    pub workload: &'a str,
     pub constants: &'a [(&'a str, &'a str)],
 }
 
-pub const WATCHED: Toy<'_> = Toy {
+pub const SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
     times: "duration = \"1s\"\nsettle = \"300ms\"",
     hosts: 3,
-    load: "watches",
+    workload: "watches",
     constants: &[],
 };
-pub const WAITED: Toy<'_> =
-    Toy { times: "duration = \"1s\"\nsettle = \"200ms\"", load: "waits", ..WATCHED };
+pub const IDLE_SCENARIO: TestScenario<'_> = TestScenario {
+    times: "duration = \"1s\"\nsettle = \"200ms\"",
+    workload: "waits",
+    ..SAMPLING_SCENARIO
+};
 
-impl Toy<'_> {
+impl TestScenario<'_> {
     pub fn read(&self, registry: &Registry, faults: &str) -> Result<Arc<Scenario>, Vec<Problem>> {
-        let Toy { times, hosts, load, constants } = self;
+        let TestScenario { times, hosts, workload: load, constants } = self;
         let text = format!(
             "title = \"t\"\nprofile = \"p\"\n{times}\n[cluster]\nnode = \"toy\"\nhosts = {hosts}\n\
              [[workload]]\nkind = \"{load}\"\n{faults}"
@@ -139,30 +144,34 @@ impl Toy<'_> {
 
     /// Runs the node under `faults` and asserts that the run passes.
     pub fn outcome(&self, registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-        passes(&self.scenario(registry, faults), registry, &Options::seed(seed))
+        run_expecting_pass(&self.scenario(registry, faults), registry, &Options::seed(seed))
     }
 }
 
-pub fn passes(scenario: &Arc<Scenario>, registry: &'static Registry, options: &Options) -> Outcome {
+pub fn run_expecting_pass(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+) -> Outcome {
     let outcome = run(scenario, registry, options).unwrap();
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.violations);
     outcome
 }
 
 pub fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    WATCHED.outcome(registry, faults, seed)
+    SAMPLING_SCENARIO.outcome(registry, faults, seed)
 }
 
 /// Replays a run from its saved plan, which must have at least `min_entries` entries.
-pub fn replayed(
+pub fn replay_saved_plan(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
-    (drawn, seed): (&Outcome, u64),
-    least: usize,
+    (original, seed): (&Outcome, u64),
+    min_entries: usize,
 ) -> Outcome {
-    let text = drawn.plan().artifact();
+    let text = original.plan().artifact();
     let plan = Plan::parse("kept.toml", &text, registry, 3).unwrap_or_else(|p| panic!("{p:?}"));
-    assert!(plan.exact.len() >= least, "{text}");
+    assert!(plan.exact.len() >= min_entries, "{text}");
     run(scenario, registry, &Options { plan: Some(plan), ..Options::seed(seed) }).unwrap()
 }
 
@@ -186,8 +195,8 @@ pub fn fault(kind: &str, rest: &str) -> String {
 pub fn faults(common: &str, lines: &str) -> String {
     let one = |line: &str| {
         let (kind, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let says = |word: &&str| !rest.contains(&word[..=word.find('=').expect("a key")]);
-        let others: Vec<&str> = common.split_whitespace().filter(says).collect();
+        let is_omitted = |word: &&str| !rest.contains(&word[..=word.find('=').expect("a key")]);
+        let others: Vec<&str> = common.split_whitespace().filter(is_omitted).collect();
         fault(kind, &format!("{rest} {}", others.join(" ")))
     };
     lines.trim().lines().map(one).collect()
@@ -195,9 +204,9 @@ pub fn faults(common: &str, lines: &str) -> String {
 
 /// One iteration of `echo_and_fsync` on n1: (start time, round-trip time to n2, append and fsync
 /// time), in microseconds.
-pub type Asked = (u64, u64, u64);
+pub type Timing = (u64, u64, u64);
 
-pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
+pub async fn echo_and_fsync(host: Host, timings: Recorder<Timing>) -> std::io::Result<()> {
     let net = host.net();
     let clock = host.clock();
     if host.name() == "n2" {
@@ -214,7 +223,7 @@ pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
         let conn = net.dial(&Addr("n2:1".into()), ms(5_000), Style::Stream).await?;
         let (mut tx, mut rx) = conn.split();
         let file = host.disk().open("data", OpenMode::Fresh).await?;
-        let born = clock.now();
+        let started = clock.now();
         loop {
             let start = clock.now();
             tx.send(CLASS, vec![0; 100].into()).await?;
@@ -223,8 +232,8 @@ pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
             file.append(CLASS, vec![0; 100].into()).await?;
             file.sync(CLASS).await?;
             let took = |a: Mono, b: Mono| b.since(a).as_micros() as u64;
-            let asked = (took(born, start), took(start, answered), took(answered, clock.now()));
-            told.lock().unwrap().push(asked);
+            let timing = (took(started, start), took(start, answered), took(answered, clock.now()));
+            timings.lock().unwrap().push(timing);
             clock.sleep(ms(5)).await;
         }
     }
@@ -232,26 +241,26 @@ pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
 }
 
 /// A node that uses the network, disk and clocks, and tolerates network, write and fsync errors.
-pub async fn bears(host: Host, members: Members) -> std::io::Result<()> {
+pub async fn tolerant_node(host: Host, members: Members) -> std::io::Result<()> {
     let me = host.name().to_string();
-    let served = host.clone();
+    let server = host.clone();
     drop(host.thread("serve").spawn("serve", async move {
-        let Ok(listener) = served.net().listen(&Addr(format!("{}:1", served.name()))).await else {
+        let Ok(listener) = server.net().listen(&Addr(format!("{}:1", server.name()))).await else {
             return;
         };
         while let Ok(conn) = listener.accept().await {
             let (mut tx, mut rx) = conn.split();
-            drop(served.thread("serve").spawn("answer", async move {
+            drop(server.thread("serve").spawn("answer", async move {
                 while let Ok(Some(frame)) = rx.recv().await {
                     let _ = tx.send(CLASS, frame).await;
                 }
             }));
         }
     }));
-    let asks = host.clone();
+    let client = host.clone();
     drop(host.thread("ask").spawn("ask", async move {
-        let clock = asks.clock();
-        let disk = asks.disk();
+        let clock = client.clock();
+        let disk = client.disk();
         for peer in members.all.iter().map(|m| m.name.clone()).cycle() {
             clock.sleep(ms(3)).await;
             let file = disk.open("data", OpenMode::CreateIfMissing).await.unwrap();
@@ -266,7 +275,7 @@ pub async fn bears(host: Host, members: Members) -> std::io::Result<()> {
                 continue;
             }
             let at = Addr(format!("{peer}:1"));
-            let Ok(conn) = asks.net().dial(&at, ms(50), Style::Stream).await else { continue };
+            let Ok(conn) = client.net().dial(&at, ms(50), Style::Stream).await else { continue };
             let (mut tx, mut rx) = conn.split();
             let _ = tx.send(CLASS, vec![0; 64].into()).await;
             let _ = clock.within(ms(50), rx.recv()).await;

@@ -87,13 +87,13 @@ macro_rules! apis {
 with_apis!(apis);
 
 /// Returns the API with this key, if it is implemented.
-pub(crate) fn find(number: i16) -> Option<&'static Api> {
-    APIS.iter().find(|api| api.key as i16 == number)
+pub(crate) fn find(api_key: i16) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key as i16 == api_key)
 }
 
 /// Returns the message class of the API with this key.
-pub(crate) fn class_of(number: i16) -> Class {
-    Class(find(number).map_or("other", |api| api.class))
+pub(crate) fn class_of(api_key: i16) -> Class {
+    Class(find(api_key).map_or("other", |api| api.class))
 }
 
 /// The message class of a follower's fetch, which differs from that of a consumer's fetch.

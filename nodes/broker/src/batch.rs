@@ -28,20 +28,20 @@ use host::Chunks;
 pub use codec::Codec;
 pub(crate) use records::{Builder, decode};
 #[cfg(test)]
-pub(crate) use records::{Record, encode, summed};
+pub(crate) use records::{Record, encode, with_checksum};
 pub(crate) use walk::first_since;
 
 use crate::config::Own;
 
 /// The length of a batch header in bytes. The first record follows it.
-pub(crate) const HEADER: usize = 61;
+pub(crate) const HEADER_LEN: usize = 61;
 /// The position after the length field. The batch length counts the bytes from here on.
 const LENGTH_END: usize = 12;
 /// The length of the stamp: base offset, batch length and leader epoch. A broker never changes
 /// later bytes.
-pub(crate) const STAMP: usize = 16;
+pub(crate) const STAMP_LEN: usize = 16;
 /// The position of the first byte that the checksum covers.
-const SUMMED: usize = 21;
+const CRC_DATA_START: usize = 21;
 
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
@@ -78,14 +78,14 @@ pub(crate) struct Header {
 #[derive(Clone)]
 pub(crate) struct Batch {
     header: Header,
-    form: Form,
+    layout: Layout,
 }
 
 /// The layout of a batch's bytes in memory.
 #[derive(Clone)]
-enum Form {
+enum Layout {
     /// One contiguous slice.
-    Whole(Bytes),
+    Contiguous(Bytes),
     /// Two slices: the 16-byte stamp that a broker wrote, and the remaining bytes from the
     /// producer.
     Stamped(Bytes, Bytes),
@@ -93,7 +93,7 @@ enum Form {
 
 /// The source of the bytes, which determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trust {
+pub(crate) enum Origin {
     /// A client. Exactly one batch is allowed, and its records are parsed and counted.
     Producer,
     /// Another broker, or this broker's disk. Any number of batches is allowed, and only headers
@@ -102,9 +102,9 @@ pub(crate) enum Trust {
 }
 
 /// The limit on a batch's decompressed size, in bytes. It equals the largest zstd window allowed.
-const UNPACKED: usize = 128 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;
 /// The limit on the decompression buffer, in bytes. Only one batch at a time may exceed it.
-const AT_ONCE: usize = 16 << 20;
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// Size limits for requests and record batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,9 +112,9 @@ pub(crate) struct Limits {
     /// The maximum size of a batch on the wire, compressed or not, in bytes.
     pub(crate) batch: usize,
     /// The maximum decompressed size of a batch's records, in bytes.
-    pub(crate) unpacked: usize,
+    pub(crate) decompressed: usize,
     /// The maximum number of bytes that a codec may buffer without taking the large-buffer lock.
-    pub(crate) at_once: usize,
+    pub(crate) buffered: usize,
     /// The maximum size of a request, in bytes.
     pub(crate) request: usize,
 }
@@ -126,8 +126,8 @@ impl Limits {
         let batch = bytes(message_max);
         Limits {
             batch,
-            unpacked: batch.max(UNPACKED),
-            at_once: batch.max(AT_ONCE),
+            decompressed: batch.max(MAX_DECOMPRESSED_BYTES),
+            buffered: batch.max(MAX_BUFFERED_BYTES),
             // An oversized batch must still be read, so that it can be rejected as too large.
             request: bytes(request_max).max(batch.saturating_mul(2)),
         }
@@ -145,7 +145,10 @@ impl Limits {
                 format!("a batch of {bytes} bytes; this broker takes {} (message_max)", self.batch)
             }
             BatchError::TooLarge => {
-                format!("a batch unpacks to more than this broker allows, {} bytes", self.unpacked)
+                format!(
+                    "a batch unpacks to more than this broker allows, {} bytes",
+                    self.decompressed
+                )
             }
             other => other.to_string(),
         }
@@ -153,7 +156,7 @@ impl Limits {
 
     /// Returns the limit on a connection's in-flight request bytes, above which no further request
     /// is read. It allows two maximum-size batches or many small ones.
-    pub(crate) fn waiting(&self) -> u64 {
+    pub(crate) fn max_in_flight_bytes(&self) -> u64 {
         (self.batch as u64).saturating_mul(2).max(1 << 20)
     }
 }
@@ -179,7 +182,7 @@ pub(crate) enum BatchError {
 
 impl BatchError {
     /// Returns the Kafka error code and the error message.
-    fn told(self) -> (i16, &'static str) {
+    fn code_and_message(self) -> (i16, &'static str) {
         match self {
             BatchError::Corrupt(why) => (2, why),
             BatchError::TooLarge => (10, "a batch is too large"),
@@ -195,42 +198,42 @@ impl BatchError {
 
     /// Returns the Kafka error code.
     pub(crate) fn code(self) -> i16 {
-        self.told().0
+        self.code_and_message().0
     }
 }
 
 impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.told().1)
+        f.write_str(self.code_and_message().1)
     }
 }
 
 impl Header {
     /// Parses the first 61 bytes of a batch without validating them.
-    fn parse(bytes: &[u8; HEADER]) -> Header {
+    fn parse(bytes: &[u8; HEADER_LEN]) -> Header {
         Header {
-            base_offset: i64::from_be_bytes(part(bytes, 0)),
-            leader_epoch: i32::from_be_bytes(part(bytes, 12)),
-            crc: u32::from_be_bytes(part(bytes, 17)),
-            attributes: i16::from_be_bytes(part(bytes, 21)),
-            last_offset_delta: i32::from_be_bytes(part(bytes, 23)),
-            base_timestamp: i64::from_be_bytes(part(bytes, 27)),
-            max_timestamp: i64::from_be_bytes(part(bytes, 35)),
-            producer: i64::from_be_bytes(part(bytes, 43)),
-            producer_epoch: i16::from_be_bytes(part(bytes, 51)),
-            sequence: i32::from_be_bytes(part(bytes, 53)),
-            count: i32::from_be_bytes(part(bytes, 57)),
+            base_offset: i64::from_be_bytes(array_at(bytes, 0)),
+            leader_epoch: i32::from_be_bytes(array_at(bytes, 12)),
+            crc: u32::from_be_bytes(array_at(bytes, 17)),
+            attributes: i16::from_be_bytes(array_at(bytes, 21)),
+            last_offset_delta: i32::from_be_bytes(array_at(bytes, 23)),
+            base_timestamp: i64::from_be_bytes(array_at(bytes, 27)),
+            max_timestamp: i64::from_be_bytes(array_at(bytes, 35)),
+            producer: i64::from_be_bytes(array_at(bytes, 43)),
+            producer_epoch: i16::from_be_bytes(array_at(bytes, 51)),
+            sequence: i32::from_be_bytes(array_at(bytes, 53)),
+            count: i32::from_be_bytes(array_at(bytes, 57)),
         }
     }
 
     /// Returns the compression codec of the records.
     pub(crate) fn codec(&self) -> Result<Codec, BatchError> {
-        Codec::of(self.attributes)
+        Codec::from_attributes(self.attributes)
     }
 }
 
 /// Returns the `N` bytes that start at index `at`.
-pub(crate) fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&bytes[at..at + N]);
     out
@@ -248,39 +251,39 @@ impl PartialEq for Batch {
     }
 }
 
-impl Form {
+impl Layout {
     /// Returns the bytes after the 16-byte stamp.
-    fn rest(&self) -> Bytes {
+    fn after_stamp(&self) -> Bytes {
         match self {
-            Form::Whole(whole) => whole.slice(STAMP..),
-            Form::Stamped(_, rest) => rest.clone(),
+            Layout::Contiguous(whole) => whole.slice(STAMP_LEN..),
+            Layout::Stamped(_, rest) => rest.clone(),
         }
     }
 
-    fn head(&self) -> [u8; HEADER] {
-        let mut head = [0; HEADER];
+    fn header_bytes(&self) -> [u8; HEADER_LEN] {
+        let mut head = [0; HEADER_LEN];
         match self {
-            Form::Whole(whole) => head.copy_from_slice(&whole[..HEADER]),
-            Form::Stamped(stamp, rest) => {
-                head[..STAMP].copy_from_slice(stamp);
-                head[STAMP..].copy_from_slice(&rest[..HEADER - STAMP]);
+            Layout::Contiguous(whole) => head.copy_from_slice(&whole[..HEADER_LEN]),
+            Layout::Stamped(stamp, rest) => {
+                head[..STAMP_LEN].copy_from_slice(stamp);
+                head[STAMP_LEN..].copy_from_slice(&rest[..HEADER_LEN - STAMP_LEN]);
             }
         }
         head
     }
 
     /// Returns the bytes that the checksum covers.
-    fn summed(&self) -> &[u8] {
+    fn crc_data(&self) -> &[u8] {
         match self {
-            Form::Whole(whole) => &whole[SUMMED..],
-            Form::Stamped(_, rest) => &rest[SUMMED - STAMP..],
+            Layout::Contiguous(whole) => &whole[CRC_DATA_START..],
+            Layout::Stamped(_, rest) => &rest[CRC_DATA_START - STAMP_LEN..],
         }
     }
 
     fn len(&self) -> usize {
         match self {
-            Form::Whole(whole) => whole.len(),
-            Form::Stamped(_, rest) => STAMP + rest.len(),
+            Layout::Contiguous(whole) => whole.len(),
+            Layout::Stamped(_, rest) => STAMP_LEN + rest.len(),
         }
     }
 }
@@ -308,7 +311,7 @@ impl Batch {
 
     /// The size in bytes, which is the same on the wire and on disk.
     pub(crate) fn len(&self) -> u64 {
-        self.form.len() as u64
+        self.layout.len() as u64
     }
 
     /// Returns this batch with the given base offset and leader epoch. The offset of the last
@@ -317,21 +320,21 @@ impl Batch {
         if self.header.base_offset == base_offset && self.header.leader_epoch == epoch {
             return self.clone();
         }
-        let mut stamp = [0; STAMP];
+        let mut stamp = [0; STAMP_LEN];
         stamp[..8].copy_from_slice(&base_offset.to_be_bytes());
-        let length = (self.form.len() - LENGTH_END) as i32;
+        let length = (self.layout.len() - LENGTH_END) as i32;
         stamp[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
         stamp[LENGTH_END..].copy_from_slice(&epoch.to_be_bytes());
         let header = Header { base_offset, leader_epoch: epoch, ..self.header.clone() };
-        let form = Form::Stamped(Bytes::copy_from_slice(&stamp), self.form.rest());
-        Batch { header, form }
+        let layout = Layout::Stamped(Bytes::copy_from_slice(&stamp), self.layout.after_stamp());
+        Batch { header, layout }
     }
 
     /// Returns the encoded batch. The producer's bytes are shared, not copied.
     pub(crate) fn chunks(&self) -> Chunks {
-        match &self.form {
-            Form::Whole(whole) => whole.clone().into(),
-            Form::Stamped(stamp, rest) => {
+        match &self.layout {
+            Layout::Contiguous(whole) => whole.clone().into(),
+            Layout::Stamped(stamp, rest) => {
                 let mut out = Chunks::from(stamp.clone());
                 out.push(rest.clone());
                 out
@@ -341,43 +344,43 @@ impl Batch {
 
     /// Returns the records without decompressing them.
     fn payload(&self) -> Bytes {
-        self.form.rest().slice(HEADER - STAMP..)
+        self.layout.after_stamp().slice(HEADER_LEN - STAMP_LEN..)
     }
 
     /// Prepares the batch to outlive its message, in which its partition takes `partition_bytes` of
     /// `message_bytes`. A shared batch keeps the whole message in memory, so it is copied if most
     /// of the message belongs to other partitions.
-    pub(crate) fn kept(self, own: u64, whole: u64) -> Batch {
-        if 2 * own < whole { self.detached() } else { self }
+    pub(crate) fn into_retained(self, partition_bytes: u64, message_bytes: u64) -> Batch {
+        if 2 * partition_bytes < message_bytes { self.detached() } else { self }
     }
 
     /// Returns a copy of the batch in its own allocation.
     pub(crate) fn detached(&self) -> Batch {
-        let mut whole = BytesMut::with_capacity(self.form.len());
+        let mut whole = BytesMut::with_capacity(self.layout.len());
         for chunk in self.chunks().parts() {
             whole.extend_from_slice(chunk);
         }
-        Batch { header: self.header.clone(), form: Form::Whole(whole.freeze()) }
+        Batch { header: self.header.clone(), layout: Layout::Contiguous(whole.freeze()) }
     }
 }
 
 /// Returns the total length of the batch at the start of `bytes`, or `None` if the length field is
 /// incomplete.
-fn length(bytes: &[u8], longest: usize) -> Result<Option<usize>, BatchError> {
+fn length(bytes: &[u8], max_len: usize) -> Result<Option<usize>, BatchError> {
     if bytes.len() < LENGTH_END {
         return Ok(None);
     }
-    let length = usize::try_from(i32::from_be_bytes(part(bytes, 8)))
+    let length = usize::try_from(i32::from_be_bytes(array_at(bytes, 8)))
         .map_err(|_| BatchError::Corrupt("a batch's length is negative"))?;
     // All format versions have the magic byte at the same position and define the length in the
     // same way.
-    if let Some(&magic) = bytes.get(STAMP) {
+    if let Some(&magic) = bytes.get(STAMP_LEN) {
         check_magic(magic)?;
     }
-    if length < HEADER - LENGTH_END {
+    if length < HEADER_LEN - LENGTH_END {
         return Err(BatchError::Corrupt("a batch is shorter than its header"));
     }
-    if length > longest.saturating_sub(LENGTH_END) {
+    if length > max_len.saturating_sub(LENGTH_END) {
         return Err(BatchError::TooLarge);
     }
     Ok(Some(LENGTH_END + length))
@@ -392,23 +395,23 @@ fn check_magic(magic: u8) -> Result<(), BatchError> {
 }
 
 /// Validates the header and checksum, and returns the batch.
-fn checked(form: Form) -> Result<Batch, BatchError> {
-    let head = form.head();
-    check_magic(head[STAMP])?;
+fn validate(layout: Layout) -> Result<Batch, BatchError> {
+    let head = layout.header_bytes();
+    check_magic(head[STAMP_LEN])?;
     let header = Header::parse(&head);
-    if crc32c::crc32c(form.summed()) != header.crc {
+    if crc32c::crc32c(layout.crc_data()) != header.crc {
         return Err(BatchError::Corrupt("a batch's checksum is wrong"));
     }
-    check_numbers(&header)?;
-    Ok(Batch { header, form })
+    check_count_and_offsets(&header)?;
+    Ok(Batch { header, layout })
 }
 
 /// Parses the batch at the start of `bytes` and validates its length, header and checksum. Returns
 /// `None` if it is truncated.
-pub(crate) fn next(bytes: &Bytes, longest: usize) -> Result<Option<Batch>, BatchError> {
-    match length(bytes, longest)? {
+pub(crate) fn next(bytes: &Bytes, max_len: usize) -> Result<Option<Batch>, BatchError> {
+    match length(bytes, max_len)? {
         Some(length) if length <= bytes.len() => {
-            checked(Form::Whole(bytes.slice(..length))).map(Some)
+            validate(Layout::Contiguous(bytes.slice(..length))).map(Some)
         }
         _ => Ok(None),
     }
@@ -416,7 +419,7 @@ pub(crate) fn next(bytes: &Bytes, longest: usize) -> Result<Option<Batch>, Batch
 
 /// Validates the record count and offset range. A stored batch may have fewer records than offsets,
 /// so equality is required only of producers.
-fn check_numbers(header: &Header) -> Result<(), BatchError> {
+fn check_count_and_offsets(header: &Header) -> Result<(), BatchError> {
     if header.last_offset_delta < 0 || header.count < 0 {
         return Err(BatchError::Corrupt(
             "a batch has a negative record count or last offset delta",
@@ -432,18 +435,18 @@ fn check_numbers(header: &Header) -> Result<(), BatchError> {
 /// Parses `bytes` into batches without copying.
 pub(crate) fn batches(
     bytes: impl Into<Chunks>,
-    trust: Trust,
+    origin: Origin,
     limits: &Limits,
 ) -> Result<Vec<Batch>, BatchError> {
     let bytes = bytes.into();
-    if trust == Trust::Producer {
-        return producers(bytes.to_bytes(), limits).map(|batch| vec![batch]);
+    if origin == Origin::Producer {
+        return parse_producer_batch(bytes.to_bytes(), limits).map(|batch| vec![batch]);
     }
     let mut out = Vec::new();
     let mut parts = bytes.parts().cloned().collect::<VecDeque<_>>();
     // No size limit applies, because a stored batch may predate the current limit.
-    while let Some(form) = next_form(&mut parts)? {
-        out.push(checked(form)?);
+    while let Some(layout) = pop_batch(&mut parts)? {
+        out.push(validate(layout)?);
     }
     Ok(out)
 }
@@ -451,28 +454,28 @@ pub(crate) fn batches(
 /// Removes the next batch from the front of `parts`. Returns `None` if there is none or it is
 /// truncated. Brokers send a batch as one slice or as two (the stamp and the rest). Any other
 /// layout is concatenated first.
-fn next_form(parts: &mut VecDeque<Bytes>) -> Result<Option<Form>, BatchError> {
-    while let Some(here) = parts.front_mut() {
-        let length = length(here, usize::MAX)?;
-        if let Some(length) = length.filter(|length| *length <= here.len()) {
-            let whole = here.split_to(length);
-            if here.is_empty() {
+fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<Layout>, BatchError> {
+    while let Some(front) = parts.front_mut() {
+        let length = length(front, usize::MAX)?;
+        if let Some(length) = length.filter(|length| *length <= front.len()) {
+            let whole = front.split_to(length);
+            if front.is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(Form::Whole(whole)));
+            return Ok(Some(Layout::Contiguous(whole)));
         }
         if parts.len() == 1 {
             return Ok(None);
         }
         let stamp = parts[0].clone();
-        let rest = length.filter(|_| stamp.len() == STAMP).map(|length| length - STAMP);
+        let rest = length.filter(|_| stamp.len() == STAMP_LEN).map(|length| length - STAMP_LEN);
         if let Some(rest) = rest.filter(|rest| *rest <= parts[1].len()) {
             parts.pop_front();
             let taken = parts[0].split_to(rest);
             if parts[0].is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(Form::Stamped(stamp, taken)));
+            return Ok(Some(Layout::Stamped(stamp, taken)));
         }
         let mut joined = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
         parts.drain(..).for_each(|part| joined.extend_from_slice(&part));
@@ -481,7 +484,7 @@ fn next_form(parts: &mut VecDeque<Bytes>) -> Result<Option<Form>, BatchError> {
     Ok(None)
 }
 
-fn producers(bytes: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
+fn parse_producer_batch(bytes: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
     let Some(batch) = next(&bytes, limits.batch)? else {
         return Err(BatchError::Corrupt("a batch is cut off"));
     };

@@ -16,15 +16,15 @@ use tokio::sync::oneshot;
 
 use crate::batch::{Builder, Codec};
 use crate::hot_log;
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// The length of `typical_line`, in bytes.
-const LINE: u64 = 124;
+const LINE_BYTES: u64 = 124;
 
 /// The size of a record's value, as in the benchmark of the report `chronik_releases`.
-const RECORD: u64 = 256;
+const RECORD_BYTES: u64 = 256;
 /// Batch sizes to compress, from typical producer batches up to the usual maximum.
-const COMPRESSED: &[u64] = &[1_024, 16_384, 131_072, 1_048_576];
+const COMPRESSION_SIZES: &[u64] = &[1_024, 16_384, 131_072, 1_048_576];
 
 /// All of the broker's microbenchmarks.
 pub const CALIBRATIONS: &[Calibration] = &[
@@ -40,45 +40,45 @@ pub const CALIBRATIONS: &[Calibration] = &[
         kind: "log_line",
         about: "Formatting log lines on the hot path, by bytes of text.",
         unit: "line",
-        unit_bytes: LINE,
-        sizes: &[LINE, 4 * LINE, 12 * LINE, 48 * LINE],
+        unit_bytes: LINE_BYTES,
+        sizes: &[LINE_BYTES, 4 * LINE_BYTES, 12 * LINE_BYTES, 48 * LINE_BYTES],
         prepare: log_line,
     },
     Calibration {
         kind: "record_encode",
         about: "Building a batch of 256-byte records, including its checksum, by bytes of values.",
         unit: "record",
-        unit_bytes: RECORD,
-        sizes: &[RECORD, 16 * RECORD, 64 * RECORD, 1_024 * RECORD],
+        unit_bytes: RECORD_BYTES,
+        sizes: &[RECORD_BYTES, 16 * RECORD_BYTES, 64 * RECORD_BYTES, 1_024 * RECORD_BYTES],
         prepare: record_encode,
     },
-    packs(
+    compression(
         "gzip_compress",
         "Compressing JSON events with gzip at its default level.",
-        |_, bytes| packing(Codec::Gzip, text(bytes)),
+        |_, bytes| compression_job(Codec::Gzip, text(bytes)),
     ),
-    packs(
+    compression(
         "snappy_compress",
         "Compressing JSON events with Snappy, in xerial framing.",
-        |_, bytes| packing(Codec::Snappy, text(bytes)),
+        |_, bytes| compression_job(Codec::Snappy, text(bytes)),
     ),
-    packs("lz4_compress", "Compressing JSON events in the LZ4 frame format.", |_, bytes| {
-        packing(Codec::Lz4, text(bytes))
+    compression("lz4_compress", "Compressing JSON events in the LZ4 frame format.", |_, bytes| {
+        compression_job(Codec::Lz4, text(bytes))
     }),
-    packs(
+    compression(
         "lz4_compress_noise",
         "Compressing incompressible bytes in the LZ4 frame format.",
-        |_, bytes| packing(Codec::Lz4, noise(bytes)),
+        |_, bytes| compression_job(Codec::Lz4, noise(bytes)),
     ),
-    packs(
+    compression(
         "zstd_compress",
         "Compressing JSON events with zstd at its default level.",
-        |_, bytes| packing(Codec::Zstd, text(bytes)),
+        |_, bytes| compression_job(Codec::Zstd, text(bytes)),
     ),
-    packs(
+    compression(
         "zstd_compress_noise",
         "Compressing incompressible bytes with zstd at its default level.",
-        |_, bytes| packing(Codec::Zstd, noise(bytes)),
+        |_, bytes| compression_job(Codec::Zstd, noise(bytes)),
     ),
     Calibration {
         kind: "crc32c",
@@ -91,17 +91,17 @@ pub const CALIBRATIONS: &[Calibration] = &[
 ];
 
 /// Defines a compression benchmark, sized by input bytes.
-const fn packs(
+const fn compression(
     kind: &'static str,
     about: &'static str,
     prepare: fn(&Host, u64) -> Job,
 ) -> Calibration {
-    Calibration { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSED, prepare }
+    Calibration { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSION_SIZES, prepare }
 }
 
-fn ready(mut piece: impl FnMut() -> u64 + Send + 'static) -> Job {
+fn sync_job(mut iteration: impl FnMut() -> u64 + Send + 'static) -> Job {
     Box::new(move |times| {
-        let sum = (0..times).fold(0_u64, |sum, _| sum.wrapping_add(piece()));
+        let sum = (0..times).fold(0_u64, |sum, _| sum.wrapping_add(iteration()));
         Box::pin(std::future::ready(sum))
     })
 }
@@ -126,16 +126,16 @@ fn task_spawn(host: &Host, _: u64) -> Job {
 }
 
 /// Formats a log line of typical length.
-fn typical_line(out: &mut String, place: &Place) {
+fn typical_line(out: &mut String, place: &PartitionId) {
     let at = Wall(1_767_225_600_123_456_789);
-    hot_log::line(out, at, 4, place, (1_234_567, 256));
+    hot_log::format_line(out, at, 4, place, (1_234_567, 256));
 }
 
 fn log_line(_: &Host, bytes: u64) -> Job {
-    let lines = bytes / LINE;
-    let place = Place::new("bench-test", 1);
+    let lines = bytes / LINE_BYTES;
+    let place = PartitionId::new("bench-test", 1);
     let mut text = String::new();
-    ready(move || {
+    sync_job(move || {
         let mut written = 0;
         for _ in 0..lines {
             text.clear();
@@ -147,11 +147,11 @@ fn log_line(_: &Host, bytes: u64) -> Job {
 }
 
 fn record_encode(_: &Host, bytes: u64) -> Job {
-    let count = bytes / RECORD;
-    let content = noise(RECORD);
-    ready(move || {
-        let room = count as usize * Builder::cost(0, content.len());
-        let mut batch = Builder::new(Codec::None, room);
+    let count = bytes / RECORD_BYTES;
+    let content = noise(RECORD_BYTES);
+    sync_job(move || {
+        let capacity = count as usize * Builder::max_record_len(0, content.len());
+        let mut batch = Builder::new(Codec::None, capacity);
         for _ in 0..count {
             batch.push(1_767_225_600_123, None, Some(&[black_box(&content[..])]));
         }
@@ -159,13 +159,13 @@ fn record_encode(_: &Host, bytes: u64) -> Job {
     })
 }
 
-fn packing(codec: Codec, content: Bytes) -> Job {
-    ready(move || codec.pack(black_box(&content)).len() as u64)
+fn compression_job(codec: Codec, content: Bytes) -> Job {
+    sync_job(move || codec.compress(black_box(&content)).len() as u64)
 }
 
 fn crc32c(_: &Host, bytes: u64) -> Job {
     let content = noise(bytes);
-    ready(move || u64::from(::crc32c::crc32c(black_box(&content))))
+    sync_job(move || u64::from(::crc32c::crc32c(black_box(&content))))
 }
 
 /// Generates `bytes` bytes of concatenated JSON events.
@@ -174,17 +174,17 @@ fn text(bytes: u64) -> Bytes {
     let mut state = 7;
     let mut out = Vec::with_capacity(bytes as usize + 200);
     while out.len() < bytes as usize {
-        let mut draw = |below: u64| splitmix(&mut state) % below;
-        let id = draw(1 << 40);
-        let user = draw(100_000);
-        let word = words[draw(8) as usize];
+        let mut sample = |below: u64| splitmix(&mut state) % below;
+        let id = sample(1 << 40);
+        let user = sample(100_000);
+        let word = words[sample(8) as usize];
         let event = format!(
             "{{\"id\":\"{id:010x}\",\"user\":\"user-{user:05}\",\"kind\":\"{word}\",\"page\":\"/item/{}\",\
              \"at\":\"2026-01-01T00:{:02}:{:02}Z\",\"ms\":{}}}\n",
-            draw(5_000),
-            draw(60),
-            draw(60),
-            draw(2_000)
+            sample(5_000),
+            sample(60),
+            sample(60),
+            sample(2_000)
         );
         out.extend_from_slice(event.as_bytes());
     }
@@ -215,18 +215,18 @@ mod tests {
     #[test]
     fn typical_line_has_declared_length() {
         let mut out = String::new();
-        typical_line(&mut out, &Place::new("bench-test", 1));
-        assert_eq!(out.len() as u64, LINE, "{out}");
+        typical_line(&mut out, &PartitionId::new("bench-test", 1));
+        assert_eq!(out.len() as u64, LINE_BYTES, "{out}");
     }
 
     #[test]
     fn text_compresses_and_noise_does_not() {
-        let packed = |content: &Bytes| Codec::Lz4.pack(content).len() as f64;
+        let compressed_len = |content: &Bytes| Codec::Lz4.compress(content).len() as f64;
         let text = text(65_536);
         let noise = noise(65_536);
         assert_eq!((text.len(), noise.len()), (65_536, 65_536));
-        assert!(packed(&text) < 0.5 * 65_536.0, "{}", packed(&text));
-        assert!(packed(&noise) > 0.99 * 65_536.0, "{}", packed(&noise));
+        assert!(compressed_len(&text) < 0.5 * 65_536.0, "{}", compressed_len(&text));
+        assert!(compressed_len(&noise) > 0.99 * 65_536.0, "{}", compressed_len(&noise));
     }
 
     #[test]

@@ -14,11 +14,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Addr, Chunks, Class, Host, Mutex, Receiver, Sender, Style, Thread, Until};
+use host::{Addr, CancelOnDrop, Chunks, Class, Host, Mutex, Receiver, Sender, Style, Thread};
 use tokio::sync::oneshot;
 
 use crate::api;
-use crate::wire::{self, Ask};
+use crate::wire::{self, EncodeRequest};
 
 #[cfg(test)]
 #[path = "channel_tests.rs"]
@@ -31,16 +31,16 @@ pub(crate) struct Channel {
 }
 
 struct Inner {
-    _reader: Until,
-    client: String,
+    _reader: CancelOnDrop,
+    client_id: String,
     sender: Mutex<Sender>,
-    waiting: Arc<Mutex<Waiting>>,
+    pending: Arc<Mutex<PendingCalls>>,
 }
 
 /// The calls that are waiting for a response, by correlation id.
 #[derive(Default)]
-struct Waiting {
-    next: i32,
+struct PendingCalls {
+    next_id: i32,
     calls: BTreeMap<i32, oneshot::Sender<Chunks>>,
     /// Whether the connection has closed, so that no more responses will arrive.
     closed: bool,
@@ -49,119 +49,129 @@ struct Waiting {
 impl Channel {
     /// Connects to a broker. Responses are read on `thread`. `client` is the client id sent with
     /// each request.
-    pub(crate) async fn dial(
+    pub(crate) async fn connect(
         host: &Host,
         thread: &Thread,
         addr: &Addr,
         client: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> io::Result<Channel> {
-        let (sender, receiver) = host.net().dial(addr, within, Style::Stream).await?.split();
-        let waiting = Arc::new(Mutex::new(Waiting::default()));
-        let task = thread.spawn("channel", read(receiver, waiting.clone()));
+        let (sender, receiver) = host.net().dial(addr, timeout, Style::Stream).await?.split();
+        let pending = Arc::new(Mutex::new(PendingCalls::default()));
+        let task = thread.spawn("channel", read_responses(receiver, pending.clone()));
         let client = client.into();
         let sender = Mutex::new(sender);
-        let reader = Until(vec![task]);
-        Ok(Channel { inner: Arc::new(Inner { _reader: reader, client, sender, waiting }) })
+        let reader = CancelOnDrop(vec![task]);
+        Ok(Channel {
+            inner: Arc::new(Inner { _reader: reader, client_id: client, sender, pending }),
+        })
     }
 
     /// Closes the channel if sent data stays unacknowledged by the peer host for `timeout`.
-    pub(crate) fn give_up_after(&self, silence: Duration) {
-        self.inner.sender.lock().give_up_after(silence);
+    pub(crate) fn set_ack_timeout(&self, timeout: Duration) {
+        self.inner.sender.lock().give_up_after(timeout);
     }
 
     /// Sends a request and waits for the response. The request is sent on the first poll, so
     /// requests go out in the order in which their calls are first polled.
-    pub(crate) async fn call<A: Ask>(&self, version: i16, body: &A) -> io::Result<A::Answer> {
+    pub(crate) async fn call<A: EncodeRequest>(
+        &self,
+        version: i16,
+        body: &A,
+    ) -> io::Result<A::Response> {
         self.call_as(api::class_of(A::KEY), version, body).await
     }
 
     /// Like `call`, but with `class` instead of the API's message class. Used for a follower's
     /// fetch.
-    pub(crate) async fn call_as<A: Ask>(
+    pub(crate) async fn call_as<A: EncodeRequest>(
         &self,
         class: Class,
         version: i16,
         body: &A,
-    ) -> io::Result<A::Answer> {
-        let (_entry, answer, sent) = {
+    ) -> io::Result<A::Response> {
+        let (_entry, response, sent) = {
             let mut sender = self.inner.sender.lock();
-            let (number, answer) = self.inner.waiting.lock().register()?;
-            let entry = Entry { waiting: &self.inner.waiting, number };
-            let frame = wire::ask(version, number, &self.inner.client, body)?;
-            (entry, answer, sender.send(class, frame))
+            let (correlation_id, response) = self.inner.pending.lock().register()?;
+            let entry = CallGuard { pending: &self.inner.pending, correlation_id };
+            let frame = wire::encode_request(version, correlation_id, &self.inner.client_id, body)?;
+            (entry, response, sender.send(class, frame))
         };
         sent.await?;
-        let frame = answer.await.map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
-        wire::answer::<A>(version, frame)
+        let frame = response.await.map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
+        wire::decode_response::<A>(version, frame)
     }
 
     /// Sends a request that gets no response, such as Produce with acks = 0. Completes when the
     /// connection has accepted it.
-    pub(crate) async fn tell<A: Ask>(&self, version: i16, body: &A) -> io::Result<()> {
+    pub(crate) async fn send_one_way<A: EncodeRequest>(
+        &self,
+        version: i16,
+        body: &A,
+    ) -> io::Result<()> {
         let sent = {
             let mut sender = self.inner.sender.lock();
-            let number = self.inner.waiting.lock().number()?;
-            let frame = wire::ask(version, number, &self.inner.client, body)?;
+            let correlation_id = self.inner.pending.lock().allocate_id()?;
+            let frame = wire::encode_request(version, correlation_id, &self.inner.client_id, body)?;
             sender.send(api::class_of(A::KEY), frame)
         };
         sent.await
     }
 
     /// Whether the connection is known to be broken.
-    pub(crate) fn closed(&self) -> bool {
-        self.inner.waiting.lock().closed
+    pub(crate) fn is_closed(&self) -> bool {
+        self.inner.pending.lock().closed
     }
 
     /// The number of calls that are waiting for a response.
     #[cfg(test)]
-    pub(crate) fn waiting(&self) -> usize {
-        self.inner.waiting.lock().calls.len()
+    pub(crate) fn pending_calls(&self) -> usize {
+        self.inner.pending.lock().calls.len()
     }
 }
 
 /// Unregisters a pending call on drop, so that a cancelled call leaves no entry behind.
-struct Entry<'a> {
-    waiting: &'a Mutex<Waiting>,
-    number: i32,
+struct CallGuard<'a> {
+    pending: &'a Mutex<PendingCalls>,
+    correlation_id: i32,
 }
 
-impl Drop for Entry<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        self.waiting.lock().calls.remove(&self.number);
+        self.pending.lock().calls.remove(&self.correlation_id);
     }
 }
 
-impl Waiting {
-    fn number(&mut self) -> io::Result<i32> {
+impl PendingCalls {
+    fn allocate_id(&mut self) -> io::Result<i32> {
         if self.closed {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        let number = self.next;
-        self.next = self.next.checked_add(1).unwrap_or(0);
-        Ok(number)
+        let correlation_id = self.next_id;
+        self.next_id = self.next_id.checked_add(1).unwrap_or(0);
+        Ok(correlation_id)
     }
 
     fn register(&mut self) -> io::Result<(i32, oneshot::Receiver<Chunks>)> {
-        let number = self.number()?;
-        let (tell, answer) = oneshot::channel();
-        self.calls.insert(number, tell);
-        Ok((number, answer))
+        let correlation_id = self.allocate_id()?;
+        let (tx, rx) = oneshot::channel();
+        self.calls.insert(correlation_id, tx);
+        Ok((correlation_id, rx))
     }
 }
 
 /// Delivers each response to its pending call, until the connection closes.
-async fn read(mut receiver: Receiver, waiting: Arc<Mutex<Waiting>>) {
+async fn read_responses(mut receiver: Receiver, pending: Arc<Mutex<PendingCalls>>) {
     while let Ok(Some(frame)) = receiver.recv().await {
         // A message without a correlation id closes the channel.
-        let Some(number) = wire::correlation(&frame) else {
+        let Some(correlation_id) = wire::correlation(&frame) else {
             break;
         };
-        if let Some(call) = waiting.lock().calls.remove(&number) {
+        if let Some(call) = pending.lock().calls.remove(&correlation_id) {
             let _ = call.send(frame);
         }
     }
-    let mut waiting = waiting.lock();
-    waiting.closed = true;
-    waiting.calls.clear();
+    let mut pending = pending.lock();
+    pending.closed = true;
+    pending.calls.clear();
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use host::Mono;
 
-use crate::Place;
+use crate::PartitionId;
 pub use crate::batch::Codec;
 
 mod assign;
@@ -24,11 +24,11 @@ mod member;
 mod membership;
 mod producer;
 mod queue;
-mod talk;
+mod requests;
 
 pub use cluster::Cluster;
-pub use consumer::{Begin, Consumer, Fetched, Patience, Unread};
-pub use member::{Member, Takes};
+pub use consumer::{Begin, Consumer, FetchOptions, Fetched, ReadError};
+pub use member::{Member, ProcessingTime};
 pub use membership::Membership;
 pub use producer::{Producer, Room};
 
@@ -89,7 +89,7 @@ impl Default for Options {
 
 impl Options {
     /// Returns the backoff after `attempts` attempts.
-    fn pause(&self, attempts: u64) -> Duration {
+    fn backoff(&self, attempts: u64) -> Duration {
         let doublings = u32::try_from(attempts.saturating_sub(1)).unwrap_or(31).min(31);
         let longest = self.retry_backoff.max(self.retry_backoff_max);
         self.retry_backoff.saturating_mul(1 << doublings).min(longest)
@@ -119,7 +119,7 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     /// The destination partition.
-    pub place: &'a Place,
+    pub place: &'a PartitionId,
     /// The batch's zero-based index among its producer's batches, across all partitions.
     pub number: u64,
     /// The zero-based index of the first record among the producer's records for this partition.
@@ -134,7 +134,7 @@ pub struct Batch<'a> {
 
 /// Temporary overrides of a producer's retry behaviour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Urged {
+pub struct RetryOverrides {
     /// Wait only this long for a response, then retry without backoff.
     pub hurry: Option<Duration>,
     /// Send a duplicate of each request after this delay.
@@ -154,10 +154,20 @@ pub trait Witness: Send + Sync {
     /// Called when a batch selected by `skips` is dropped.
     fn skipped(&self, _batch: &Batch<'_>) {}
     /// Returns the current retry overrides. Called before each request.
-    fn urged(&self) -> Urged {
-        Urged::default()
+    fn urged(&self) -> RetryOverrides {
+        RetryOverrides::default()
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::FetchOptions as Patience;
+#[doc(hidden)]
+pub use self::ProcessingTime as Takes;
+#[doc(hidden)]
+pub use self::ReadError as Unread;
+#[doc(hidden)]
+pub use self::RetryOverrides as Urged;
 
 #[cfg(test)]
 mod tests {
@@ -166,10 +176,10 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_limit() {
         let ms = Duration::from_millis;
-        let alike = Options::default();
-        assert_eq!([1, 2, 90].map(|attempts| alike.pause(attempts)), [ms(100); 3]);
-        let longer = Options { retry_backoff_max: ms(350), ..alike };
-        let pauses = [1, 2, 3, u64::MAX].map(|attempts| longer.pause(attempts));
-        assert_eq!(pauses, [ms(100), ms(200), ms(350), ms(350)]);
+        let constant = Options::default();
+        assert_eq!([1, 2, 90].map(|attempts| constant.backoff(attempts)), [ms(100); 3]);
+        let exponential = Options { retry_backoff_max: ms(350), ..constant };
+        let backoffs = [1, 2, 3, u64::MAX].map(|attempts| exponential.backoff(attempts));
+        assert_eq!(backoffs, [ms(100), ms(200), ms(350), ms(350)]);
     }
 }

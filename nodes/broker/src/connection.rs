@@ -18,76 +18,76 @@ use host::{Chunks, Mutex, Receiver, Sender, Thread, Work};
 use tokio::sync::Notify;
 
 use crate::api;
-use crate::serve::{self, Caller, Entry, Turn};
+use crate::serve::{self, Caller, QueuedRequest, RequestAction};
 use crate::server::Broker;
 use crate::wire::{self, Malformed};
 
 #[derive(Default)]
 struct State {
-    turns: VecDeque<(Turn, u64)>,
+    requests: VecDeque<(QueuedRequest, u64)>,
     /// The number and total size of the requests whose response has not been sent.
-    waiting: u64,
+    pending: u64,
     bytes: u64,
     ended: bool,
 }
 
 /// A connection's queue of requests that are waiting for a response.
 #[derive(Default)]
-pub(crate) struct Line {
+pub(crate) struct RequestQueue {
     state: Mutex<State>,
-    more: Notify,
-    room: Notify,
+    request_added: Notify,
+    space_freed: Notify,
 }
 
-impl Line {
-    fn push(&self, turn: Turn, bytes: u64) {
+impl RequestQueue {
+    fn push(&self, turn: QueuedRequest, bytes: u64) {
         let mut state = self.state.lock();
-        state.waiting += 1;
+        state.pending += 1;
         state.bytes += bytes;
-        state.turns.push_back((turn, bytes));
+        state.requests.push_back((turn, bytes));
         drop(state);
-        self.more.notify_one();
+        self.request_added.notify_one();
     }
 
     /// Ends the connection after the queued requests have been served.
     pub(crate) fn finish(&self) {
         self.state.lock().ended = true;
-        self.more.notify_one();
+        self.request_added.notify_one();
     }
 
-    async fn next(&self) -> Option<(Turn, u64)> {
+    async fn next(&self) -> Option<(QueuedRequest, u64)> {
         loop {
             {
                 let mut state = self.state.lock();
-                match state.turns.pop_front() {
+                match state.requests.pop_front() {
                     Some(turn) => return Some(turn),
                     None if state.ended => return None,
                     None => {}
                 }
             }
-            self.more.notified().await;
+            self.request_added.notified().await;
         }
     }
 
     /// Releases the space of a request whose response has been sent.
-    fn left(&self, bytes: u64) {
+    fn release(&self, bytes: u64) {
         let mut state = self.state.lock();
-        state.waiting -= 1;
+        state.pending -= 1;
         state.bytes -= bytes;
         drop(state);
-        self.room.notify_one();
+        self.space_freed.notify_one();
     }
 
     /// Waits until the queue has room for another request.
-    async fn has_room(&self, most: u64, most_bytes: u64) {
+    async fn wait_for_room(&self, max_requests: u64, max_bytes: u64) {
         loop {
             {
                 let state = self.state.lock();
-                if state.waiting < most && state.bytes < most_bytes {
+                if state.pending < max_requests && state.bytes < max_bytes {
                     return;
                 }
             }
-            self.room.notified().await;
+            self.space_freed.notified().await;
         }
     }
 }
@@ -97,18 +97,18 @@ pub(crate) async fn receive(
     broker: Arc<Broker>,
     thread: Thread,
     mut rx: Receiver,
-    line: Arc<Line>,
+    queue: Arc<RequestQueue>,
 ) {
     let clock = broker.host.clock();
-    let own = &broker.own;
-    let most_bytes = broker.limits.waiting();
+    let settings = &broker.own;
+    let max_bytes = broker.limits.max_in_flight_bytes();
     // Reset for each request. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
-        alarm.set(clock.now() + own.idle_timeout);
+        alarm.set(clock.now() + settings.idle_timeout);
         let frame: Option<Chunks> = {
             let mut frame = pin!(async {
-                line.has_room(own.max_in_flight, most_bytes).await;
+                queue.wait_for_room(settings.max_in_flight, max_bytes).await;
                 rx.recv().await.ok().flatten()
             });
             poll_fn(|cx| match frame.as_mut().poll(cx) {
@@ -119,41 +119,44 @@ pub(crate) async fn receive(
         };
         let Some(frame) = frame else { return };
         let bytes = frame.len();
-        match read(&broker, &thread, frame).await {
-            Entry::Turn(turn) => line.push(*turn, bytes),
-            Entry::Done => {}
-            Entry::Close => return,
+        match read_request(&broker, &thread, frame).await {
+            RequestAction::Queue(turn) => queue.push(*turn, bytes),
+            RequestAction::Done => {}
+            RequestAction::Close => return,
         }
     }
 }
 
 /// Decodes one request and, if it is a Produce, appends its records.
-async fn read(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> Entry {
-    let kind = serve::work_of(&frame);
+async fn read_request(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> RequestAction {
+    let kind = serve::work_kind(&frame);
     let work = Work { kind, bytes: frame.len() };
     let request = thread.run(work, || wire::request(frame, &broker.limits)).await;
     match request {
-        Ok(request) => serve::enter(broker, thread, request).await,
-        Err(Malformed::Frame(_)) => Entry::Close,
-        Err(Malformed::Unserved(asked)) => match wire::refusal(&asked) {
-            Some(frame) => {
-                Entry::Turn(Box::new(Turn::Ready(api::class_of(asked.api as i16), frame)))
+        Ok(request) => serve::begin_request(broker, thread, request).await,
+        Err(Malformed::Frame(_)) => RequestAction::Close,
+        Err(Malformed::UnsupportedVersion(unserved)) => {
+            match wire::unsupported_version_response(&unserved) {
+                Some(frame) => RequestAction::Queue(Box::new(QueuedRequest::Ready(
+                    api::class_of(unserved.api as i16),
+                    frame,
+                ))),
+                None => RequestAction::Close,
             }
-            None => Entry::Close,
-        },
+        }
     }
 }
 
 /// Responds to requests in order, until the connection breaks or the queue is finished.
-pub(crate) async fn answer(
+pub(crate) async fn send_responses(
     broker: Arc<Broker>,
     thread: Thread,
     (mut tx, peer): (Sender, String),
-    line: Arc<Line>,
+    queue: Arc<RequestQueue>,
 ) {
     let caller = Caller { peer, signal: Arc::default() };
-    while let Some((turn, bytes)) = line.next().await {
-        match serve::answer(&broker, &thread, turn, &caller).await {
+    while let Some((turn, bytes)) = queue.next().await {
+        match serve::respond(&broker, &thread, turn, &caller).await {
             Ok(Some((class, frame))) => {
                 let work = Work { kind: "response", bytes: frame.len() };
                 thread.run(work, || ()).await;
@@ -165,7 +168,7 @@ pub(crate) async fn answer(
             // The response cannot be encoded in the requested version.
             Err(_) => return,
         }
-        line.left(bytes);
+        queue.release(bytes);
     }
     tx.close();
 }
@@ -173,44 +176,47 @@ pub(crate) async fn answer(
 #[cfg(test)]
 mod tests {
     use host::Class;
-    use test_machine::at_once;
+    use test_machine::poll_once;
 
     use super::*;
 
-    fn turn(text: &'static str) -> Turn {
-        Turn::Ready(Class(text), Chunks::new())
+    fn ready_response(text: &'static str) -> QueuedRequest {
+        QueuedRequest::Ready(Class(text), Chunks::new())
     }
 
-    fn next(line: &Line) -> Option<Option<&'static str>> {
-        let word = |turn| match turn {
-            Turn::Ready(class, _) => class.0,
-            Turn::Produce(_) | Turn::Serve(_) => "other",
+    fn next(queue: &RequestQueue) -> Option<Option<&'static str>> {
+        let class_name = |turn| match turn {
+            QueuedRequest::Ready(class, _) => class.0,
+            QueuedRequest::Produce(_) | QueuedRequest::Serve(_) => "other",
         };
-        at_once(line.next()).map(|next| next.map(|(turn, _)| word(turn)))
+        poll_once(queue.next()).map(|next| next.map(|(turn, _)| class_name(turn)))
     }
 
     #[test]
     fn requests_are_served_in_order_and_drained_before_close() {
-        let line = Line::default();
-        assert_eq!(next(&line), None, "the queue is empty");
-        line.push(turn("one"), 10);
-        line.push(turn("two"), 10);
-        line.finish();
-        assert_eq!([next(&line), next(&line)], [Some(Some("one")), Some(Some("two"))]);
-        assert_eq!(next(&line), Some(None));
+        let queue = RequestQueue::default();
+        assert_eq!(next(&queue), None, "the queue is empty");
+        queue.push(ready_response("one"), 10);
+        queue.push(ready_response("two"), 10);
+        queue.finish();
+        assert_eq!([next(&queue), next(&queue)], [Some(Some("one")), Some(Some("two"))]);
+        assert_eq!(next(&queue), Some(None));
     }
 
     #[test]
     fn request_holds_space_until_response_is_sent() {
-        let line = Line::default();
-        line.push(turn("one"), 60);
-        assert!(at_once(line.has_room(2, 100)).is_some());
-        line.push(turn("two"), 60);
-        assert!(at_once(line.has_room(3, 100)).is_none(), "too many bytes");
-        assert!(at_once(line.has_room(2, 1000)).is_none(), "too many requests");
-        assert!(next(&line).is_some());
-        assert!(at_once(line.has_room(2, 1000)).is_none(), "the response has not been sent");
-        line.left(60);
-        assert!(at_once(line.has_room(2, 1000)).is_some());
+        let queue = RequestQueue::default();
+        queue.push(ready_response("one"), 60);
+        assert!(poll_once(queue.wait_for_room(2, 100)).is_some());
+        queue.push(ready_response("two"), 60);
+        assert!(poll_once(queue.wait_for_room(3, 100)).is_none(), "too many bytes");
+        assert!(poll_once(queue.wait_for_room(2, 1000)).is_none(), "too many requests");
+        assert!(next(&queue).is_some());
+        assert!(
+            poll_once(queue.wait_for_room(2, 1000)).is_none(),
+            "the response has not been sent"
+        );
+        queue.release(60);
+        assert!(poll_once(queue.wait_for_room(2, 1000)).is_some());
     }
 }

@@ -11,7 +11,7 @@ mod producer;
 
 use std::sync::Arc;
 
-use crate::place::Place;
+use crate::place::PartitionId;
 pub use group::GroupEvent;
 pub use producer::ProducerEvent;
 
@@ -37,7 +37,7 @@ macro_rules! events {
                 $( $(#[doc = $doc])* $name = $word {
                     $(
                         /// The partition.
-                        $place: Place,
+                        $place: PartitionId,
                         $(
                             /// The leader epoch.
                             $epoch: i32,
@@ -59,13 +59,13 @@ macro_rules! events {
     };
 }
 
-fn list(brokers: &[i32]) -> String {
+fn format_brokers(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats `number` after `prefix`, or returns `negative` if the number is negative.
-fn named(number: i32, before: &str, negative: &str) -> String {
-    if number < 0 { negative.into() } else { format!("{before}{number}") }
+fn format_or(number: i32, prefix: &str, negative: &str) -> String {
+    if number < 0 { negative.into() } else { format!("{prefix}{number}") }
 }
 
 events! {
@@ -111,7 +111,7 @@ events! {
             /// The in-sync replicas.
             isr: Vec<i32>,
         } => Story, "{}leads {place} in epoch {epoch} from offset {end}, ISR {}",
-            if *unclean { "uncleanly " } else { "" }, list(isr);
+            if *unclean { "uncleanly " } else { "" }, format_brokers(isr);
         /// This broker learnt that it no longer leads the partition.
         LeaderEnds(place epoch) = "leader_ends" {} => Story, "stops leading {place} (epoch {epoch})";
         /// This broker started following a leader.
@@ -175,7 +175,7 @@ events! {
         IsrAsked(place epoch) = "isr_asked" {
             /// The proposed ISR.
             isr: Vec<i32>,
-        } => Detail, "requests ISR {} for {place}", list(isr);
+        } => Detail, "requests ISR {} for {place}", format_brokers(isr);
         /// This leader started using a new set of in-sync replicas (ISR).
         IsrChanged(place epoch) = "isr_changed" {
             /// The new ISR.
@@ -184,7 +184,7 @@ events! {
             ends: Vec<(i32, i64)> = untold,
             /// The high watermark.
             watermark: i64 = untold,
-        } => Story, "ISR is now {} for {place}", list(isr);
+        } => Story, "ISR is now {} for {place}", format_brokers(isr);
         /// A produce request was acknowledged.
         Acked(place epoch) = "produce_acked" {
             /// The first offset.
@@ -199,7 +199,7 @@ events! {
             min_isr: u32 = untold,
             /// Whether the request was a duplicate of a batch already in the log.
             repeated: bool,
-        } => Fine, "{place} {first}..={last} acknowledged, acks={}", named((*acks).into(), "", "all");
+        } => Fine, "{place} {first}..={last} acknowledged, acks={}", format_or((*acks).into(), "", "all");
         /// A batch was rejected.
         Refused(place) = "produce_refused" {
             /// Kafka's error code.
@@ -217,7 +217,7 @@ events! {
             to: i32,
             /// The high watermark in the response.
             watermark: i64,
-        } => Fine, "serves {place} {first}..={last} to {}", named(*to, "n", "a consumer");
+        } => Fine, "serves {place} {first}..={last} to {}", format_or(*to, "n", "a consumer");
         /// A request timed out waiting for replication.
         WaitExpired(place) = "wait_expired" {
             /// The end offset that had to be replicated.

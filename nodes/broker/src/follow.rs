@@ -33,18 +33,18 @@ use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
 use tokio::sync::Notify;
 
 use crate::api::REPLICA_FETCH;
-use crate::batch::{self, Batch, Limits, Trust};
+use crate::batch::{self, Batch, Limits, Origin};
 use crate::channel::Channel;
 use crate::config::{FollowerApply, Own};
-use crate::place::Place;
-use crate::replica::{Common, Replica};
-use crate::wire::{Fetched, FetchedPartition, Fetching, topic_name};
+use crate::place::PartitionId;
+use crate::replica::{Replica, ReplicaContext};
+use crate::wire::{FetchResult, FetchedPartition, ZeroCopyFetch, topic_name};
 
 /// The Fetch version used between brokers.
 const VERSION: i16 = 12;
 /// The tagged field of a follower's fetch that holds its broker epoch, in big endian. Kafka has a
 /// field for this only from version 15, which no longer identifies topics by name.
-pub(crate) const BOOT_TAG: i32 = 1000;
+pub(crate) const BROKER_EPOCH_TAG: i32 = 1000;
 /// The maximum number of bytes fetched per partition.
 const PARTITION_MAX: i32 = 1 << 20;
 
@@ -53,31 +53,31 @@ type Followed = (Arc<Replica>, i32);
 
 /// Replicates partitions from one leader.
 pub(crate) struct Fetcher {
-    common: Arc<Common>,
+    common: Arc<ReplicaContext>,
     leader: i32,
     addr: Option<Addr>,
     thread: Thread,
     /// How long a fetch waits for records, and how much longer its response may take.
     wait: Duration,
-    patience: Duration,
-    max: i32,
+    response_timeout: Duration,
+    max_bytes: i32,
     serial: bool,
     limits: Limits,
-    list: Mutex<Vec<Followed>>,
+    followed: Mutex<Vec<Followed>>,
     changed: Notify,
 }
 
 /// The state kept between fetches on one connection.
 #[derive(Default)]
-struct Course {
+struct FetchState {
     /// The partitions that are backing off, and until when.
-    rests: BTreeMap<Place, Mono>,
+    backoffs: BTreeMap<PartitionId, Mono>,
     /// Counts fetches. In `serial` mode it rotates which partition is requested first.
     round: usize,
 }
 
 /// The outcome of one fetch.
-enum Round {
+enum FetchOutcome {
     Done,
     /// The set of followed partitions changed.
     Changed,
@@ -86,19 +86,19 @@ enum Round {
 
 impl Fetcher {
     /// Starts a fetcher for `leader`, initially with no partitions.
-    pub(crate) fn start(common: &Arc<Common>, own: &Own, leader: i32) -> Arc<Fetcher> {
+    pub(crate) fn start(common: &Arc<ReplicaContext>, settings: &Own, leader: i32) -> Arc<Fetcher> {
         let member = u64::try_from(leader).ok().and_then(|id| common.members.get(id));
         let fetcher = Arc::new(Fetcher {
             common: common.clone(),
             leader,
             addr: member.map(|member| member.client_addr.clone()),
             thread: common.thread.clone(),
-            wait: own.replica_fetch_wait,
-            patience: own.replica_lag_max,
-            max: i32::try_from(own.fetch_max.0).unwrap_or(i32::MAX),
-            serial: own.follower_apply == FollowerApply::Serial,
-            limits: Limits::of(own),
-            list: Mutex::default(),
+            wait: settings.replica_fetch_wait,
+            response_timeout: settings.replica_lag_max,
+            max_bytes: i32::try_from(settings.fetch_max.0).unwrap_or(i32::MAX),
+            serial: settings.follower_apply == FollowerApply::Serial,
+            limits: Limits::of(settings),
+            followed: Mutex::default(),
             changed: Notify::new(),
         });
         drop(common.thread.spawn("follow", fetcher.clone().run()));
@@ -106,19 +106,19 @@ impl Fetcher {
     }
 
     /// Replaces the set of followed partitions.
-    pub(crate) fn set(&self, list: Vec<Followed>) {
-        let mut now = self.list.lock();
+    pub(crate) fn set_followed(&self, list: Vec<Followed>) {
+        let mut current = self.followed.lock();
         let names = |list: &[Followed]| -> Vec<_> {
             list.iter().map(|(replica, epoch)| (replica.place.clone(), *epoch)).collect()
         };
-        if names(&now) != names(&list) {
-            *now = list;
+        if names(&current) != names(&list) {
+            *current = list;
             self.changed.notify_one();
         }
     }
 
-    fn list(&self) -> Vec<Followed> {
-        self.list.lock().clone()
+    fn followed(&self) -> Vec<Followed> {
+        self.followed.lock().clone()
     }
 
     async fn run(self: Arc<Fetcher>) {
@@ -126,87 +126,95 @@ impl Fetcher {
         let clock = self.common.host.clock();
         let shortest = self.wait / 20;
         let longest = self.wait * 2;
-        let mut pause = shortest;
+        let mut backoff = shortest;
         loop {
-            if self.list().is_empty() {
+            if self.followed().is_empty() {
                 self.changed.notified().await;
                 continue;
             }
             let host = &self.common.host;
-            if let Ok(channel) = Channel::dial(host, &self.thread, addr, "follower", longest).await
+            if let Ok(channel) =
+                Channel::connect(host, &self.thread, addr, "follower", longest).await
             {
                 // Detect a network partition quickly. The response itself may take longer (see
                 // `fetch_with_probes`).
-                channel.give_up_after(longest);
-                let mut course = Course::default();
+                channel.set_ack_timeout(longest);
+                let mut state = FetchState::default();
                 loop {
-                    match self.round(&channel, &mut course).await {
-                        Round::Done => pause = shortest,
-                        Round::Changed => break,
-                        Round::Broken => {
-                            clock.sleep(pause).await;
+                    match self.fetch_once(&channel, &mut state).await {
+                        FetchOutcome::Done => backoff = shortest,
+                        FetchOutcome::Changed => break,
+                        FetchOutcome::Broken => {
+                            clock.sleep(backoff).await;
                             break;
                         }
                     }
                 }
             } else {
-                let _ = clock.within(pause, self.changed.notified()).await;
+                let _ = clock.within(backoff, self.changed.notified()).await;
             }
-            pause = (pause * 2).min(longest);
+            backoff = (backoff * 2).min(longest);
         }
     }
 
     /// Sends one fetch and applies its response.
-    async fn round(&self, channel: &Channel, Course { rests, round }: &mut Course) -> Round {
+    async fn fetch_once(
+        &self,
+        channel: &Channel,
+        FetchState { backoffs, round }: &mut FetchState,
+    ) -> FetchOutcome {
         let clock = self.common.host.clock();
-        let list = self.list();
+        let list = self.followed();
         if list.is_empty() {
-            return Round::Changed;
+            return FetchOutcome::Changed;
         }
         if !self.common.rules.plants.follower_acks_before_sync {
             for (replica, _) in &list {
                 // Errors can be ignored: a log truncated meanwhile has a new end, and a failed log
                 // stops the broker.
-                let _ = replica.log.durable_to(replica.log.end()).await;
+                let _ = replica.log.wait_durable(replica.log.end()).await;
             }
         }
         let now = clock.now();
-        rests.retain(|_, until| *until > now);
-        let awake = |followed: &&Followed| !rests.contains_key(&followed.0.place);
-        let mut asked: Vec<Followed> = list.iter().filter(awake).cloned().collect();
-        let rest = rests.values().min().map(|until| until.since(now));
-        if asked.is_empty() {
-            return match clock.within(rest.unwrap_or(self.wait), self.changed.notified()).await {
-                Some(()) => Round::Changed,
-                None => Round::Done,
+        backoffs.retain(|_, until| *until > now);
+        let is_fetchable = |followed: &&Followed| !backoffs.contains_key(&followed.0.place);
+        let mut requested: Vec<Followed> = list.iter().filter(is_fetchable).cloned().collect();
+        let next_backoff_end = backoffs.values().min().map(|until| until.since(now));
+        if requested.is_empty() {
+            return match clock
+                .within(next_backoff_end.unwrap_or(self.wait), self.changed.notified())
+                .await
+            {
+                Some(()) => FetchOutcome::Changed,
+                None => FetchOutcome::Done,
             };
         }
         if self.serial {
             *round += 1;
-            let first = *round % asked.len();
-            asked.rotate_left(first);
+            let first = *round % requested.len();
+            requested.rotate_left(first);
         }
-        let wait = rest.unwrap_or(self.wait).min(self.wait);
-        let request = Fetching(self.request(&asked, wait));
-        let answer = {
-            let mut call = pin!(self.answer(channel, &request, wait));
+        let wait = next_backoff_end.unwrap_or(self.wait).min(self.wait);
+        let request = ZeroCopyFetch(self.request(&requested, wait));
+        let response = {
+            let mut call = pin!(self.fetch_with_probes(channel, &request, wait));
             let mut changed = pin!(self.changed.notified());
             poll_fn(|cx| match call.as_mut().poll(cx) {
-                Poll::Ready(answer) => Poll::Ready(Some(answer)),
+                Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => changed.as_mut().poll(cx).map(|()| None),
             })
             .await
         };
-        match answer {
-            None => Round::Changed,
-            Some(Err(_)) => Round::Broken,
-            Some(Ok(answer)) if answer.error != 0 => Round::Broken,
-            Some(Ok(answer)) => {
-                let pause = (self.wait / 10).max(Duration::from_millis(1));
-                for name in self.apply(answer, &asked).await {
-                    rests.insert(name, clock.now() + pause);
+        match response {
+            None => FetchOutcome::Changed,
+            Some(Err(_)) => FetchOutcome::Broken,
+            Some(Ok(response)) if response.error != 0 => FetchOutcome::Broken,
+            Some(Ok(response)) => {
+                let backoff = (self.wait / 10).max(Duration::from_millis(1));
+                for name in self.apply(response, &requested).await {
+                    backoffs.insert(name, clock.now() + backoff);
                 }
-                Round::Done
+                FetchOutcome::Done
             }
         }
     }
@@ -214,37 +222,37 @@ impl Fetcher {
     /// Fetches the records that the leader has, or receives within `wait`. While the response is
     /// overdue, sends ApiVersions probes at growing intervals. An unacknowledged probe closes the
     /// connection.
-    async fn answer(
+    async fn fetch_with_probes(
         &self,
         channel: &Channel,
-        request: &Fetching,
+        request: &ZeroCopyFetch,
         wait: Duration,
-    ) -> io::Result<Fetched> {
+    ) -> io::Result<FetchResult> {
         let clock = self.common.host.clock();
-        let until = clock.now() + self.patience + wait;
+        let deadline = clock.now() + self.response_timeout + wait;
         let mut call = pin!(channel.call_as(Class(REPLICA_FETCH), VERSION, request));
-        let mut late = wait + self.wait;
+        let mut probe_after = wait + self.wait;
         loop {
-            let left = until.since(clock.now());
+            let left = deadline.since(clock.now());
             if left.is_zero() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            if let Some(answer) = clock.within(late.min(left), call.as_mut()).await {
-                return answer;
+            if let Some(response) = clock.within(probe_after.min(left), call.as_mut()).await {
+                return response;
             }
-            channel.tell(0, &ApiVersionsRequest::default()).await?;
-            late *= 2;
+            channel.send_one_way(0, &ApiVersionsRequest::default()).await?;
+            probe_after *= 2;
         }
     }
 
-    fn request(&self, asked: &[Followed], wait: Duration) -> FetchRequest {
+    fn request(&self, requested: &[Followed], wait: Duration) -> FetchRequest {
         let (max, partition_max) = match self.serial {
             true => (1, 1),
-            false => (self.max, PARTITION_MAX),
+            false => (self.max_bytes, PARTITION_MAX),
         };
-        let boot = self.common.control.epoch();
+        let broker_epoch = self.common.control.epoch();
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for (replica, epoch) in asked {
+        for (replica, epoch) in requested {
             let offset = match self.common.rules.plants.follower_acks_before_sync {
                 true => replica.log.end(),
                 false => replica.log.durable(),
@@ -273,82 +281,88 @@ impl Fetcher {
             .with_max_bytes(max)
             .with_session_epoch(-1)
             .with_topics(topics)
-            .with_unknown_tagged_field(BOOT_TAG, Bytes::copy_from_slice(&boot.to_be_bytes()))
+            .with_unknown_tagged_field(
+                BROKER_EPOCH_TAG,
+                Bytes::copy_from_slice(&broker_epoch.to_be_bytes()),
+            )
     }
 
     /// Applies a fetch response. Returns the partitions that must back off.
-    async fn apply(&self, answer: Fetched, asked: &[Followed]) -> Vec<Place> {
-        let mut rests = Vec::new();
-        let whole = answer.records();
-        for topic in answer.topics {
+    async fn apply(&self, response: FetchResult, requested: &[Followed]) -> Vec<PartitionId> {
+        let mut backoffs = Vec::new();
+        let response_bytes = response.record_bytes();
+        for topic in response.topics {
             for part in topic.partitions {
-                let found = asked.iter().find(|(replica, _)| {
+                let found = requested.iter().find(|(replica, _)| {
                     replica.place.partition as i32 == part.partition
                         && *replica.place.topic == *topic.name
                 });
                 let Some((replica, epoch)) = found else { continue };
                 let start = part.start;
-                match self.take(replica, *epoch, (part, whole)).await {
+                match self.apply_partition(replica, *epoch, (part, response_bytes)).await {
                     // Advance the log start offset. Any remainder is deleted once this log has the
                     // records after it.
                     Ok(()) if start > replica.log.start() => {
-                        let _ = replica.log.begin_at(start).await;
+                        let _ = replica.log.advance_start(start).await;
                     }
                     Ok(()) => {}
-                    Err(_) => rests.push(replica.place.clone()),
+                    Err(_) => backoffs.push(replica.place.clone()),
                 }
             }
         }
-        rests
+        backoffs
     }
 
     /// Applies one partition's part of a response that has `response_bytes` bytes of records in
     /// total. An error makes the partition back off.
-    async fn take(
+    async fn apply_partition(
         &self,
         replica: &Replica,
         epoch: i32,
-        (part, whole): (FetchedPartition, u64),
+        (part, response_bytes): (FetchedPartition, u64),
     ) -> io::Result<()> {
-        let refused = || Err(io::ErrorKind::InvalidInput.into());
-        let alone = replica.alone().await;
-        if !replica.see(|partition| partition.accepts(self.leader, epoch)) {
+        let rejected = || Err(io::ErrorKind::InvalidInput.into());
+        let log_guard = replica.lock_exclusive().await;
+        if !replica.with_partition(|partition| partition.accepts_fetch_response(self.leader, epoch))
+        {
             return Ok(());
         }
         if part.error == Kafka::OffsetOutOfRange.code() && part.start >= 0 {
-            return replica.begin_anew(part.start).await;
+            return replica.reset_to(part.start).await;
         }
         if part.error != 0 {
-            return refused();
+            return rejected();
         }
         if let Some((epoch, end)) = part.diverging {
-            return replica.cut(shared_end(replica, epoch, end)).await;
+            return replica.truncate(divergence_offset(replica, epoch, end)).await;
         }
         let records = part.records;
         if !records.is_empty() {
             let bytes = records.len();
             // Records that arrived in several chunks have their own allocation.
-            let whole = if records.parts().count() == 1 { whole } else { 0 };
-            let read = || batch::batches(records, Trust::Peer, &self.limits);
+            let response_bytes = if records.parts().count() == 1 { response_bytes } else { 0 };
+            let read = || batch::batches(records, Origin::Peer, &self.limits);
             let batches = self.thread.run(Work { kind: "crc32c", bytes }, read).await;
-            let Ok(batches) = batches else { return refused() };
-            let batches: Vec<_> =
-                batches.into_iter().map(|batch| batch.kept(bytes, whole)).collect();
+            let Ok(batches) = batches else { return rejected() };
+            let batches: Vec<_> = batches
+                .into_iter()
+                .map(|batch| batch.into_retained(bytes, response_bytes))
+                .collect();
             // A deposed leader that already follows its successor while serving this fetch can send
             // batches from a later epoch.
-            let later = batches.iter().any(|batch| batch.header().leader_epoch > epoch);
-            if later && !self.common.rules.plants.epoch_unchecked {
-                return refused();
+            let has_later_epoch = batches.iter().any(|batch| batch.header().leader_epoch > epoch);
+            if has_later_epoch && !self.common.rules.plants.epoch_unchecked {
+                return rejected();
             }
             if self.serial {
-                drop(alone);
+                drop(log_guard);
                 self.append_each(replica, epoch, batches).await?;
             } else {
                 replica.log.append_replica(&self.thread, batches).await?;
-                drop(alone);
+                drop(log_guard);
             }
         }
-        replica.heard((self.leader, epoch), part.watermark);
+        replica.on_leader_watermark((self.leader, epoch), part.watermark);
         Ok(())
     }
 
@@ -363,14 +377,16 @@ impl Fetcher {
         for batch in batches {
             let end = batch.last() + 1;
             {
-                let _alone = replica.alone().await;
-                if !replica.see(|partition| partition.accepts(self.leader, epoch)) {
+                let _log_guard = replica.lock_exclusive().await;
+                if !replica.with_partition(|partition| {
+                    partition.accepts_fetch_response(self.leader, epoch)
+                }) {
                     return Ok(());
                 }
                 replica.log.append_replica(&self.thread, vec![batch]).await?;
             }
             if !self.common.rules.plants.follower_acks_before_sync {
-                replica.log.durable_to(end).await?;
+                replica.log.wait_durable(end).await?;
             }
         }
         Ok(())
@@ -379,7 +395,7 @@ impl Fetcher {
 
 /// Returns the offset up to which this log matches the leader's. In the leader's log, `epoch` (or
 /// the last epoch before it) ends at `end`.
-fn shared_end(replica: &Replica, epoch: i32, end: i64) -> i64 {
+fn divergence_offset(replica: &Replica, epoch: i32, end: i64) -> i64 {
     let (known, known_end) = replica.log.end_of_epoch(epoch);
     match known > epoch {
         true => replica.log.base(),

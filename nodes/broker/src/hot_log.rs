@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use host::{Clock, Host, Mutex, Thread, Wall, Work};
 
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// The number of lines in the ring buffer.
-const KEPT: usize = 256;
+const RING_CAPACITY: usize = 256;
 
 /// The stages of a request, one per log line. Their lengths affect the simulated cost.
 const STEPS: [&str; 12] = [
@@ -47,7 +47,13 @@ impl HotLog {
     }
 
     /// Logs the lines for one request that wrote `bytes` bytes to `place` at `offset`.
-    pub(crate) async fn request(&self, thread: &Thread, place: &Place, offset: i64, bytes: u64) {
+    pub(crate) async fn request(
+        &self,
+        thread: &Thread,
+        place: &PartitionId,
+        offset: i64,
+        bytes: u64,
+    ) {
         if self.lines == 0 {
             return;
         }
@@ -61,7 +67,12 @@ impl HotLog {
 
     /// Logs one line for a caller that holds a lock, and returns the work that the caller must
     /// charge. Returns `None` if logging is disabled.
-    pub(crate) fn held(&self, place: &Place, offset: i64, bytes: u64) -> Option<Work> {
+    pub(crate) fn log_under_lock(
+        &self,
+        place: &PartitionId,
+        offset: i64,
+        bytes: u64,
+    ) -> Option<Work> {
         if self.lines == 0 {
             return None;
         }
@@ -71,14 +82,14 @@ impl HotLog {
 
     /// Formats a line into the ring buffer, replacing the oldest if it is full. Returns the line's
     /// length.
-    fn write(&self, wall: Wall, step: u64, place: &Place, offset: i64, bytes: u64) -> u64 {
+    fn write(&self, wall: Wall, step: u64, place: &PartitionId, offset: i64, bytes: u64) -> u64 {
         let mut ring = self.ring.lock();
-        let mut text = match ring.len() < KEPT {
+        let mut text = match ring.len() < RING_CAPACITY {
             true => String::new(),
             false => ring.pop_front().unwrap_or_default(),
         };
         text.clear();
-        line(&mut text, wall, step, place, (offset, bytes));
+        format_line(&mut text, wall, step, place, (offset, bytes));
         let len = text.len() as u64;
         ring.push_back(text);
         len
@@ -86,20 +97,26 @@ impl HotLog {
 }
 
 /// Formats one log line into `out`.
-pub(crate) fn line(out: &mut String, at: Wall, step: u64, place: &Place, what: (i64, u64)) {
+pub(crate) fn format_line(
+    out: &mut String,
+    at: Wall,
+    step: u64,
+    place: &PartitionId,
+    offset_and_bytes: (i64, u64),
+) {
     let micros = at.0 / 1_000 % 1_000_000;
     let seconds = at.0 / 1_000_000_000;
     let (year, month, day) = at.date();
     let hour = seconds / 3_600 % 24;
     let minute = seconds / 60 % 60;
     let second = seconds % 60;
-    let word = STEPS[(step % STEPS.len() as u64) as usize];
-    let Place { topic, partition } = place;
-    let (offset, bytes) = what;
+    let stage = STEPS[(step % STEPS.len() as u64) as usize];
+    let PartitionId { topic, partition } = place;
+    let (offset, bytes) = offset_and_bytes;
     write!(
         out,
         "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micros:06}Z  INFO \
-         broker::produce: {word} step={step} topic={topic} partition={partition} offset={offset} \
+         broker::produce: {stage} step={step} topic={topic} partition={partition} offset={offset} \
          bytes={bytes}"
     )
     .expect("writing to a String cannot fail");
@@ -113,9 +130,9 @@ mod tests {
     fn line_has_time_stage_and_partition() {
         let mut text = String::new();
         let at = Wall(951_782_400_000_000_000 + 3_723_004_005_000);
-        line(&mut text, at, 4, &Place::new("bench", 2), (17, 256));
-        let wanted = "2000-02-29T01:02:03.004005Z  INFO broker::produce: batch queued step=4 topic=bench \
+        format_line(&mut text, at, 4, &PartitionId::new("bench", 2), (17, 256));
+        let expected = "2000-02-29T01:02:03.004005Z  INFO broker::produce: batch queued step=4 topic=bench \
                       partition=2 offset=17 bytes=256";
-        assert_eq!(text, wanted);
+        assert_eq!(text, expected);
     }
 }

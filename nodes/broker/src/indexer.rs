@@ -29,25 +29,25 @@ use crate::event::BrokerEvent;
 /// The I/O class of index writes.
 const CLASS: Class = Class("index");
 /// The number of a topic's documents that fill a batch.
-const BATCH: u64 = 1_000;
+const BATCH_DOCUMENTS: u64 = 1_000;
 /// The maximum time that a document waits for its batch to fill.
-const WAIT: Duration = Duration::from_secs(1);
+const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of attempts per batch.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// The backoff when the lock is busy, and the backoff when the log is busy.
-const LOCK_WAIT: Duration = Duration::from_millis(50);
-const STEP_BACK: Duration = Duration::from_millis(100);
+const LOCK_BACKOFF: Duration = Duration::from_millis(50);
+const BUSY_LOG_BACKOFF: Duration = Duration::from_millis(100);
 /// The index size as a percentage of the documents' size.
 const INDEX_PERCENT: u64 = 30;
 
 /// A topic's documents that are waiting to be indexed.
-struct Waiting {
+struct PendingDocuments {
     since: Mono,
     records: u64,
     bytes: u64,
 }
 
-type Topics = BTreeMap<Arc<str>, Waiting>;
+type Topics = BTreeMap<Arc<str>, PendingDocuments>;
 
 /// Returns the length and capacity of the log's group commit queue. The indexer backs off when it
 /// is more than half full.
@@ -58,12 +58,12 @@ struct Inner {
     disk: Disk,
     thread: Thread,
     /// The directories for segments and for lock files.
-    folder: &'static str,
-    locks: &'static str,
+    segment_dir: &'static str,
+    lock_dir: &'static str,
     pressure: Option<Pressure>,
     topics: Mutex<Topics>,
     /// Notified when a topic gets its first pending documents or fills a batch.
-    came: Notify,
+    documents_added: Notify,
 }
 
 /// A broker's indexer, or `None` if indexing is off. Cheap to clone.
@@ -71,26 +71,27 @@ struct Inner {
 pub(crate) struct Indexer(Option<Arc<Inner>>);
 
 /// A batch that is ready to index: topic, record count and bytes.
-type Ripe = (Arc<str>, u64, u64);
+type ReadyBatch = (Arc<str>, u64, u64);
 
 impl Indexer {
     /// Creates the indexer and, if indexing is enabled, spawns its task.
-    pub(crate) fn start(host: &Host, own: &Own, pressure: Pressure) -> Indexer {
-        if own.indexer == Index::Off {
+    pub(crate) fn start(host: &Host, settings: &Own, pressure: Pressure) -> Indexer {
+        if settings.indexer == Index::Off {
             return Indexer(None);
         }
-        let folder = if own.indexer_device == IndexDevice::Own { "volumes/index" } else { "index" };
+        let segment_dir =
+            if settings.indexer_device == IndexDevice::Own { "volumes/index" } else { "index" };
         let inner = Arc::new(Inner {
             host: host.clone(),
             disk: host.disk(),
             thread: host.thread("index"),
-            folder,
-            locks: if own.indexer == Index::Shared { "common/index" } else { folder },
-            pressure: (own.indexer_priority == IndexPriority::Dynamic).then_some(pressure),
+            segment_dir,
+            lock_dir: if settings.indexer == Index::Shared { "common/index" } else { segment_dir },
+            pressure: (settings.indexer_priority == IndexPriority::Dynamic).then_some(pressure),
             topics: Mutex::default(),
-            came: Notify::new(),
+            documents_added: Notify::new(),
         });
-        inner.thread.spawn("indexer", inner.clone().work());
+        inner.thread.spawn("indexer", inner.clone().run());
         Indexer(Some(inner))
     }
 
@@ -99,52 +100,53 @@ impl Indexer {
         let Some(inner) = &self.0 else { return };
         let mut topics = inner.topics.lock();
         let now = inner.host.now();
-        let new = || Waiting { since: now, records: 0, bytes: 0 };
+        let new = || PendingDocuments { since: now, records: 0, bytes: 0 };
         let waiting = topics.entry(topic.clone()).or_insert_with(new);
         let first = waiting.records == 0;
-        let short = waiting.records < BATCH;
+        let was_partial = waiting.records < BATCH_DOCUMENTS;
         waiting.records += records;
         waiting.bytes += bytes;
-        if first || (short && waiting.records >= BATCH) {
-            inner.came.notify_one();
+        if first || (was_partial && waiting.records >= BATCH_DOCUMENTS) {
+            inner.documents_added.notify_one();
         }
     }
 }
 
 impl Inner {
     /// Indexes batches as they become ready.
-    async fn work(self: Arc<Self>) {
+    async fn run(self: Arc<Self>) {
         let mut segments: BTreeMap<Arc<str>, File> = BTreeMap::new();
         loop {
             let now = self.host.now();
-            let (batch, next) = self.due(now);
+            let (batch, next) = self.take_ready(now);
             if let Some((topic, records, bytes)) = batch {
-                if self.batch(&mut segments, &topic, records, bytes).await.is_err() {
+                if self.index_batch(&mut segments, &topic, records, bytes).await.is_err() {
                     // Reopen the files for the next batch.
                     segments.remove(&topic);
                 }
                 continue;
             }
-            let came = self.came.notified();
+            let documents_added = self.documents_added.notified();
             match next {
                 Some(at) => {
-                    self.host.clock().within(at.since(now), came).await;
+                    self.host.clock().within(at.since(now), documents_added).await;
                 }
-                None => came.await,
+                None => documents_added.await,
             }
         }
     }
 
     /// Takes a batch that is full or has waited long enough. If there is none, returns when the
     /// next one will be ready.
-    fn due(&self, now: Mono) -> (Option<Ripe>, Option<Mono>) {
+    fn take_ready(&self, now: Mono) -> (Option<ReadyBatch>, Option<Mono>) {
         let mut topics = self.topics.lock();
-        let ready = |w: &Waiting| w.records >= BATCH || now >= w.since + WAIT;
+        let ready =
+            |w: &PendingDocuments| w.records >= BATCH_DOCUMENTS || now >= w.since + MAX_BATCH_WAIT;
         let Some(topic) = topics.iter().find(|(_, w)| ready(w)).map(|(t, _)| t.clone()) else {
-            return (None, topics.values().map(|w| w.since + WAIT).min());
+            return (None, topics.values().map(|w| w.since + MAX_BATCH_WAIT).min());
         };
         let waiting = topics.get_mut(&topic).expect("the topic was just found in the map");
-        let records = waiting.records.min(BATCH);
+        let records = waiting.records.min(BATCH_DOCUMENTS);
         let bytes = waiting.bytes * records / waiting.records;
         waiting.records -= records;
         waiting.bytes -= bytes;
@@ -156,7 +158,7 @@ impl Inner {
     }
 
     /// Indexes a batch, or drops it if the lock is still busy after the last attempt.
-    async fn batch(
+    async fn index_batch(
         &self,
         segments: &mut BTreeMap<Arc<str>, File>,
         topic: &Arc<str>,
@@ -164,21 +166,21 @@ impl Inner {
         bytes: u64,
     ) -> io::Result<()> {
         let mut tries = 0;
-        while self.pressed() && tries < TRIES {
+        while self.is_log_busy() && tries < MAX_ATTEMPTS {
             tries += 1;
-            self.host.clock().sleep(STEP_BACK).await;
+            self.host.clock().sleep(BUSY_LOG_BACKOFF).await;
         }
         let mut tries = 0;
         let lock = loop {
-            match self.disk.open(&self.lock(topic), OpenMode::Locked).await {
+            match self.disk.open(&self.lock_path(topic), OpenMode::Locked).await {
                 Ok(lock) => break lock,
                 Err(why) if why.kind() == io::ErrorKind::ResourceBusy => {
                     self.host.emit(BrokerEvent::IndexLockBusy { topic: topic.clone() });
                     tries += 1;
-                    if tries == TRIES {
+                    if tries == MAX_ATTEMPTS {
                         return Ok(());
                     }
-                    self.host.clock().sleep(LOCK_WAIT).await;
+                    self.host.clock().sleep(LOCK_BACKOFF).await;
                 }
                 Err(why) => return Err(why),
             }
@@ -189,21 +191,21 @@ impl Inner {
         }
         let written = (bytes * INDEX_PERCENT / 100).max(1);
         let segment = self.segment(segments, topic).await?;
-        segment.append(CLASS, lists(written)).await?;
+        segment.append(CLASS, fake_posting_lists(written)).await?;
         segment.sync(CLASS).await?;
         drop(lock);
         self.host.emit(BrokerEvent::Indexed { records, bytes: written });
         Ok(())
     }
 
-    fn lock(&self, topic: &str) -> String {
-        format!("{}/{topic}/.writer.lock", self.locks)
+    fn lock_path(&self, topic: &str) -> String {
+        format!("{}/{topic}/.writer.lock", self.lock_dir)
     }
 
     /// Whether the log's queue is so full that indexing should back off.
-    fn pressed(&self) -> bool {
+    fn is_log_busy(&self) -> bool {
         let load = self.pressure.as_ref().map(|pressure| pressure());
-        load.is_some_and(|(waiting, room)| waiting > room / 2)
+        load.is_some_and(|(waiting, capacity)| waiting > capacity / 2)
     }
 
     async fn segment(
@@ -214,7 +216,7 @@ impl Inner {
         if let Some(file) = segments.get(topic) {
             return Ok(file.clone());
         }
-        let name = format!("{}/{topic}/segment", self.folder);
+        let name = format!("{}/{topic}/segment", self.segment_dir);
         let file = self.disk.open(&name, OpenMode::CreateIfMissing).await?;
         self.disk.sync_dir().await?;
         segments.insert(topic.clone(), file.clone());
@@ -223,7 +225,7 @@ impl Inner {
 }
 
 /// Returns `bytes` zero bytes that stand in for a batch's posting lists.
-fn lists(bytes: u64) -> Chunks {
+fn fake_posting_lists(bytes: u64) -> Chunks {
     static ZEROES: [u8; 1 << 16] = [0; 1 << 16];
     let mut left = bytes as usize;
     let mut out = Chunks::new();

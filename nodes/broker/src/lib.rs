@@ -38,7 +38,7 @@ mod wire;
 
 pub use calibrate::CALIBRATIONS;
 pub use config::{Config, Own};
-pub use place::Place;
+pub use place::PartitionId;
 pub use rules::PLANTS;
 pub use server::run;
 
@@ -49,3 +49,7 @@ pub const EVENTS: &[&[&str]] = &[
     event::RecordEvent::WORDS,
     event::GroupEvent::WORDS,
 ];
+
+// Released names.
+#[doc(hidden)]
+pub use self::PartitionId as Place;

@@ -16,8 +16,8 @@
 //! The log is in `log`, waiting requests are in `waits`, and requests to the controller are in
 //! `replica`.
 
-mod starts;
-mod told;
+mod effects;
+mod log_start;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -27,9 +27,9 @@ use kafka_protocol::ResponseError as Kafka;
 
 use crate::control::PartitionState;
 use crate::event::BrokerEvent as Event;
-use crate::place::Place;
-use crate::rules::Rules;
-pub(crate) use told::{Ask, Effects, Ends};
+use crate::place::PartitionId;
+use crate::rules::ReplicationRules;
+pub(crate) use effects::{Effects, EndOffsets, IsrProposal};
 
 /// The leader's view of one follower.
 #[derive(Clone, Copy, Debug)]
@@ -38,45 +38,45 @@ struct Follower {
     end: i64,
     /// The broker epoch (registration) in which the follower reported `end`. Within one broker
     /// epoch, `end` never decreases.
-    boot: i64,
+    broker_epoch: i64,
     /// When the follower was last known to be fully caught up.
-    caught_up: Mono,
+    last_caught_up: Mono,
     /// The time of the follower's last fetch, and the leader's log end offset at that time.
-    fetched: (Mono, i64),
+    last_fetch: (Mono, i64),
     /// The follower's log start offset, or -1 before its first fetch in this epoch.
     start: i64,
 }
 
 #[derive(Debug)]
-struct Leading {
+struct LeaderState {
     /// The log end offset when this broker became leader.
-    began: i64,
+    epoch_start_offset: i64,
     /// The ISR as confirmed by the controller.
     isr: Vec<i32>,
     /// The ISR proposed to the controller and not yet confirmed.
-    asked: Option<Vec<i32>>,
+    pending_isr: Option<Vec<i32>>,
     followers: BTreeMap<i32, Follower>,
     fenced: Vec<i32>,
     /// The end offsets of the leader's own log.
-    ends: Ends,
+    ends: EndOffsets,
 }
 
 #[derive(Debug)]
 enum Role {
-    Nobody,
+    Leaderless,
     /// The topic was deleted.
-    Gone,
+    Deleted,
     Follower {
         leader: i32,
     },
-    Leader(Leading),
+    Leader(LeaderState),
 }
 
 /// The state of one partition.
 #[derive(Debug)]
 pub(crate) struct Partition {
-    place: Place,
-    rules: Rules,
+    place: PartitionId,
+    rules: ReplicationRules,
     replicas: usize,
     /// The minimum ISR size for acks=all, before it is capped at the replica count.
     min_isr: usize,
@@ -85,12 +85,12 @@ pub(crate) struct Partition {
     role: Role,
     watermark: i64,
     /// The high watermark last emitted as an event in the current role.
-    shown: Option<i64>,
+    emitted_watermark: Option<i64>,
 }
 
 impl Partition {
     /// Creates a partition with no role yet, whose log start offset is `start`.
-    pub(crate) fn new(place: Place, rules: Rules, start: i64) -> Partition {
+    pub(crate) fn new(place: PartitionId, rules: ReplicationRules, start: i64) -> Partition {
         Partition {
             place,
             rules,
@@ -98,9 +98,9 @@ impl Partition {
             min_isr: rules.min_isr,
             epoch: -1,
             partition_epoch: -1,
-            role: Role::Nobody,
+            role: Role::Leaderless,
             watermark: start,
-            shown: None,
+            emitted_watermark: None,
         }
     }
 
@@ -110,12 +110,12 @@ impl Partition {
     }
 
     /// Whether this broker is the leader.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
     /// The leader's id, if this broker is a follower.
-    pub(crate) fn follows(&self) -> Option<i32> {
+    pub(crate) fn followed_leader(&self) -> Option<i32> {
         match self.role {
             Role::Follower { leader } => Some(leader),
             _ => None,
@@ -133,24 +133,24 @@ impl Partition {
     }
 
     /// Returns the offset up to which consumers may read (exclusive).
-    pub(crate) fn visible(&self) -> Result<i64, Kafka> {
+    pub(crate) fn visible_end(&self) -> Result<i64, Kafka> {
         match &self.role {
             Role::Leader(leading) if self.rules.plants.fetch_beyond_watermark => {
                 Ok(leading.ends.end)
             }
-            Role::Leader(leading) if self.shows(leading) => Ok(self.watermark),
+            Role::Leader(leading) if self.exposes_watermark(leading) => Ok(self.watermark),
             Role::Leader(_) => Err(Kafka::OffsetNotAvailable),
             _ => Err(Kafka::NotLeaderOrFollower),
         }
     }
 
-    fn shows(&self, leading: &Leading) -> bool {
-        self.rules.from_metadata || self.watermark >= leading.began
+    fn exposes_watermark(&self, leading: &LeaderState) -> bool {
+        self.rules.watermark_from_metadata || self.watermark >= leading.epoch_start_offset
     }
 
     /// Returns how many follower acknowledgements acks=all needs when they are counted
     /// individually, or `None` if there is no follower to wait for.
-    pub(crate) fn others(&self) -> Option<u32> {
+    pub(crate) fn required_follower_acks(&self) -> Option<u32> {
         let Role::Leader(leading) = &self.role else { return None };
         let isr = leading.isr.len().saturating_sub(1) as u32;
         let needed = if self.rules.two_without_self { 2 } else { isr };
@@ -158,23 +158,23 @@ impl Partition {
     }
 
     /// Whether an ISR change proposed at this leader epoch and partition epoch is still pending.
-    pub(crate) fn awaits(&self, epoch: i32, partition_epoch: i32) -> bool {
-        let asked = matches!(&self.role, Role::Leader(leading) if leading.asked.is_some());
-        asked && (epoch, partition_epoch) == (self.epoch, self.partition_epoch)
+    pub(crate) fn has_pending_isr(&self, epoch: i32, partition_epoch: i32) -> bool {
+        let pending = matches!(&self.role, Role::Leader(leading) if leading.pending_isr.is_some());
+        pending && (epoch, partition_epoch) == (self.epoch, self.partition_epoch)
     }
 
     /// Whether `leader` and `epoch` from the metadata would change this broker's role or epoch.
-    pub(crate) fn differs(&self, leader: i32, epoch: i32) -> bool {
-        let now = match self.role {
-            Role::Nobody | Role::Gone => -1,
+    pub(crate) fn changes_role(&self, leader: i32, epoch: i32) -> bool {
+        let current = match self.role {
+            Role::Leaderless | Role::Deleted => -1,
             Role::Follower { leader } => leader,
             Role::Leader(_) => self.rules.me,
         };
-        epoch > self.epoch || (epoch == self.epoch && leader != now)
+        epoch > self.epoch || (epoch == self.epoch && leader != current)
     }
 
     /// Returns the size of the confirmed ISR and the minimum size that acks=all needs.
-    pub(crate) fn in_sync(&self) -> (u32, u32) {
+    pub(crate) fn isr_size_and_min(&self) -> (u32, u32) {
         let isr = match &self.role {
             Role::Leader(leading) => leading.isr.len(),
             _ => 0,
@@ -184,10 +184,10 @@ impl Partition {
 
     /// Checks that this broker is the leader and that a request's leader epoch matches. An `epoch`
     /// of -1 skips the epoch check.
-    pub(crate) fn admits(&self, epoch: i32) -> Result<(), Kafka> {
+    pub(crate) fn check_leader_epoch(&self, epoch: i32) -> Result<(), Kafka> {
         match self.role {
             Role::Leader(_) => {}
-            Role::Gone => return Err(Kafka::UnknownTopicOrPartition),
+            Role::Deleted => return Err(Kafka::UnknownTopicOrPartition),
             _ => return Err(Kafka::NotLeaderOrFollower),
         }
         match epoch {
@@ -199,7 +199,7 @@ impl Partition {
     }
 
     /// Whether a response to a fetch sent to `leader` in `epoch` is still valid.
-    pub(crate) fn accepts(&self, leader: i32, epoch: i32) -> bool {
+    pub(crate) fn accepts_fetch_response(&self, leader: i32, epoch: i32) -> bool {
         match self.role {
             Role::Follower { .. } if self.rules.plants.epoch_unchecked => true,
             Role::Follower { leader: now } => now == leader && self.epoch == epoch,
@@ -208,8 +208,8 @@ impl Partition {
     }
 
     /// Whether the ISR is large enough for acks=all.
-    pub(crate) fn suffices(&self) -> bool {
-        let (isr, needed) = self.in_sync();
+    pub(crate) fn has_min_isr(&self) -> bool {
+        let (isr, needed) = self.isr_size_and_min();
         isr >= needed || self.rules.plants.min_isr_ignored
     }
 
@@ -226,9 +226,9 @@ impl Partition {
     /// The offset below which acks=all requests can be acknowledged.
     pub(crate) fn replicated(&self) -> i64 {
         let Role::Leader(leading) = &self.role else { return self.watermark };
-        let least = |of: usize, own: bool| {
+        let nth_highest_end = |n: usize, isr_only: bool| {
             let followers = leading.followers.iter();
-            let mut ends: Vec<i64> = match own {
+            let mut ends: Vec<i64> = match isr_only {
                 true => {
                     let in_sync = followers.filter(|(id, _)| leading.isr.contains(id));
                     in_sync.map(|(_, f)| f.end).chain([leading.ends.durable]).collect()
@@ -236,13 +236,13 @@ impl Partition {
                 false => followers.map(|(_, f)| f.end).collect(),
             };
             ends.sort_unstable_by(|a, b| b.cmp(a));
-            ends.get(of - 1).copied().unwrap_or(-1)
+            ends.get(n - 1).copied().unwrap_or(-1)
         };
         if self.rules.two_without_self && self.replicas > 1 {
-            return leading.ends.durable.min(least(2, false));
+            return leading.ends.durable.min(nth_highest_end(2, false));
         }
         if self.rules.plants.all_means_min_isr {
-            return self.watermark.max(least(self.min_isr(), true));
+            return self.watermark.max(nth_highest_end(self.min_isr(), true));
         }
         self.watermark
     }
@@ -251,89 +251,96 @@ impl Partition {
     /// controller has fenced.
     pub(crate) fn update(
         &mut self,
-        (said, fenced): (&PartitionState, &[i32]),
-        ends: Ends,
+        (state, fenced): (&PartitionState, &[i32]),
+        ends: EndOffsets,
         now: Mono,
     ) -> Effects {
         let mut effects = Effects::default();
-        if said.leader_epoch < self.epoch {
+        if state.leader_epoch < self.epoch {
             return effects;
         }
-        self.replicas = said.replicas.len();
-        let same = said.leader_epoch == self.epoch;
+        self.replicas = state.replicas.len();
+        let same = state.leader_epoch == self.epoch;
         match &mut self.role {
             Role::Leader(leading) if same => {
                 leading.fenced = fenced.to_vec();
-                if said.partition_epoch > self.partition_epoch {
-                    self.adopt(said.isr.clone(), said.partition_epoch, &mut effects);
+                if state.partition_epoch > self.partition_epoch {
+                    self.apply_isr(state.isr.clone(), state.partition_epoch, &mut effects);
                 }
                 return effects;
             }
-            Role::Follower { leader } if same && *leader == said.leader => return effects,
-            Role::Nobody if same && said.leader < 0 => return effects,
+            Role::Follower { leader } if same && *leader == state.leader => return effects,
+            Role::Leaderless if same && state.leader < 0 => return effects,
             Role::Leader(_) => {
-                effects.lost = true;
+                effects.leadership_lost = true;
                 let place = self.place.clone();
                 let epoch = self.epoch;
                 effects.events.push(Event::LeaderEnds { place, epoch });
             }
             _ => {}
         }
-        (self.epoch, self.partition_epoch) = (said.leader_epoch, said.partition_epoch);
-        self.shown = None;
-        self.role = match said.leader {
-            leader if leader == self.rules.me => self.lead((said, fenced), ends, now, &mut effects),
-            leader if leader >= 0 => self.follow(leader, &mut effects),
-            _ => Role::Nobody,
+        (self.epoch, self.partition_epoch) = (state.leader_epoch, state.partition_epoch);
+        self.emitted_watermark = None;
+        self.role = match state.leader {
+            leader if leader == self.rules.me => {
+                self.become_leader((state, fenced), ends, now, &mut effects)
+            }
+            leader if leader >= 0 => self.become_follower(leader, &mut effects),
+            _ => Role::Leaderless,
         };
-        self.advance(&mut effects);
+        self.advance_watermark(&mut effects);
         effects
     }
 
     /// Gives up this broker's role before shutdown.
     pub(crate) fn retire(&mut self) -> Effects {
         let mut effects = Effects::default();
-        if self.leads() {
-            effects.lost = true;
+        if self.is_leader() {
+            effects.leadership_lost = true;
             let place = self.place.clone();
             let epoch = self.epoch;
             effects.events.push(Event::LeaderEnds { place, epoch });
         }
-        self.role = Role::Nobody;
+        self.role = Role::Leaderless;
         effects
     }
 
-    fn follow(&self, leader: i32, effects: &mut Effects) -> Role {
+    fn become_follower(&self, leader: i32, effects: &mut Effects) -> Role {
         let place = self.place.clone();
         let epoch = self.epoch;
         effects.events.push(Event::FollowerBegins { place, epoch, leader });
         Role::Follower { leader }
     }
 
-    fn lead(
+    fn become_leader(
         &mut self,
-        (said, fenced): (&PartitionState, &[i32]),
-        ends: Ends,
+        (state, fenced): (&PartitionState, &[i32]),
+        ends: EndOffsets,
         now: Mono,
         effects: &mut Effects,
     ) -> Role {
-        let new =
-            Follower { end: -1, boot: -1, caught_up: now, fetched: (now, i64::MAX), start: -1 };
-        let others = said.replicas.iter().filter(|id| **id != self.rules.me);
-        if self.rules.from_metadata {
-            self.watermark = said.watermark.clamp(0, ends.end);
+        let new = Follower {
+            end: -1,
+            broker_epoch: -1,
+            last_caught_up: now,
+            last_fetch: (now, i64::MAX),
+            start: -1,
+        };
+        let others = state.replicas.iter().filter(|id| **id != self.rules.me);
+        if self.rules.watermark_from_metadata {
+            self.watermark = state.watermark.clamp(0, ends.end);
         }
         effects.events.push(Event::LeaderBegins {
             place: self.place.clone(),
             epoch: self.epoch,
             end: ends.end,
-            isr: said.isr.clone(),
-            unclean: said.unclean,
+            isr: state.isr.clone(),
+            unclean: state.unclean,
         });
-        Role::Leader(Leading {
-            began: ends.end,
-            isr: said.isr.clone(),
-            asked: None,
+        Role::Leader(LeaderState {
+            epoch_start_offset: ends.end,
+            isr: state.isr.clone(),
+            pending_isr: None,
             followers: others.map(|id| (*id, new)).collect(),
             fenced: fenced.to_vec(),
             ends,
@@ -341,28 +348,28 @@ impl Partition {
     }
 
     /// Records a new log end offset after an append.
-    pub(crate) fn appended(&mut self, end: i64) {
+    pub(crate) fn on_append(&mut self, end: i64) {
         if let Role::Leader(leading) = &mut self.role {
             leading.ends.end = leading.ends.end.max(end);
         }
     }
 
     /// Records that the local log is durable up to offset `durable`.
-    pub(crate) fn synced(&mut self, durable: i64) -> Effects {
+    pub(crate) fn on_fsync(&mut self, durable: i64) -> Effects {
         let mut effects = Effects::default();
         if let Role::Leader(leading) = &mut self.role {
             leading.ends.durable = leading.ends.durable.max(durable);
             leading.ends.end = leading.ends.end.max(durable);
-            self.advance(&mut effects);
+            self.advance_watermark(&mut effects);
         }
         effects
     }
 
     /// Handles a fetch at `offset` from a follower whose log matches the leader's up to that
     /// offset. `broker_epoch` identifies the follower's registration.
-    pub(crate) fn fetched(
+    pub(crate) fn on_follower_fetch(
         &mut self,
-        (follower, boot): (i32, i64),
+        (follower, broker_epoch): (i32, i64),
         offset: i64,
         now: Mono,
     ) -> Result<Effects, Kafka> {
@@ -372,53 +379,53 @@ impl Partition {
         let Some(known) = leading.followers.get_mut(&follower) else {
             return Err(Kafka::NotLeaderOrFollower);
         };
-        if (boot, offset) < (known.boot, known.end) {
+        if (broker_epoch, offset) < (known.broker_epoch, known.end) {
             // This fetch was delayed and is older than one already handled.
             return Ok(effects);
         }
-        known.boot = boot;
+        known.broker_epoch = broker_epoch;
         if offset >= end {
-            known.caught_up = now;
-        } else if offset >= known.fetched.1 {
-            known.caught_up = known.caught_up.max(known.fetched.0);
+            known.last_caught_up = now;
+        } else if offset >= known.last_fetch.1 {
+            known.last_caught_up = known.last_caught_up.max(known.last_fetch.0);
         }
-        known.fetched = (now, end);
+        known.last_fetch = (now, end);
         if known.end != offset {
             let in_sync = leading.isr.contains(&follower);
             effects.acknowledged = Some((known.end, offset, in_sync));
             known.end = offset;
-            self.advance(&mut effects);
+            self.advance_watermark(&mut effects);
         }
-        self.expand(follower, &mut effects);
+        self.maybe_expand_isr(follower, &mut effects);
         Ok(effects)
     }
 
     /// Proposes adding `follower` to the ISR if it has reached both the high watermark and the
     /// epoch start offset.
-    fn expand(&mut self, follower: i32, effects: &mut Effects) {
+    fn maybe_expand_isr(&mut self, follower: i32, effects: &mut Effects) {
         let watermark = self.watermark;
         let early = self.rules.plants.joins_isr_early;
         let Role::Leader(leading) = &mut self.role else { return };
-        let out = !leading.isr.contains(&follower) && !leading.fenced.contains(&follower);
-        if !out || leading.asked.is_some() {
+        let can_join = !leading.isr.contains(&follower) && !leading.fenced.contains(&follower);
+        if !can_join || leading.pending_isr.is_some() {
             return;
         }
         let end = leading.followers[&follower].end;
-        if early || (end >= watermark && end >= leading.began) {
+        if early || (end >= watermark && end >= leading.epoch_start_offset) {
             let mut isr = leading.isr.clone();
             isr.push(follower);
             isr.sort_unstable();
-            self.ask(isr, effects);
+            self.propose_isr(isr, effects);
         }
     }
 
     /// Proposes removing followers from the ISR that have lagged for longer than `lag_max`.
-    pub(crate) fn look(&mut self, now: Mono) -> Effects {
+    pub(crate) fn maybe_shrink_isr(&mut self, now: Mono) -> Effects {
         let mut effects = Effects::default();
         let me = self.rules.me;
         let lag_max = self.rules.lag_max;
         let Role::Leader(leading) = &mut self.role else { return effects };
-        if leading.asked.is_some() {
+        if leading.pending_isr.is_some() {
             return effects;
         }
         let end = leading.ends.end;
@@ -426,44 +433,50 @@ impl Partition {
             leading
                 .followers
                 .get(id)
-                .is_some_and(|f| f.end < end && now.since(f.caught_up) > lag_max)
+                .is_some_and(|f| f.end < end && now.since(f.last_caught_up) > lag_max)
         };
         let isr: Vec<i32> =
             leading.isr.iter().copied().filter(|id| *id == me || !lags(id)).collect();
         if isr.len() < leading.isr.len() {
-            self.ask(isr, &mut effects);
+            self.propose_isr(isr, &mut effects);
         }
         effects
     }
 
-    fn ask(&mut self, isr: Vec<i32>, effects: &mut Effects) {
+    fn propose_isr(&mut self, isr: Vec<i32>, effects: &mut Effects) {
         let locally = self.rules.plants.isr_shrunk_locally;
         let place = self.place.clone();
         let epoch = self.epoch;
         let Role::Leader(leading) = &mut self.role else { return };
         let shrinks = isr.len() < leading.isr.len();
         effects.events.push(Event::IsrAsked { place, epoch, isr: isr.clone() });
-        leading.asked = Some(isr.clone());
+        leading.pending_isr = Some(isr.clone());
         let partition_epoch = self.partition_epoch;
-        effects.ask = Some(Ask { leader_epoch: epoch, partition_epoch, isr: isr.clone() });
+        effects.isr_proposal =
+            Some(IsrProposal { leader_epoch: epoch, partition_epoch, isr: isr.clone() });
         if shrinks && locally {
             leading.isr = isr;
-            self.advance(effects);
+            self.advance_watermark(effects);
         }
     }
 
     /// Applies an ISR change that the controller has confirmed.
-    pub(crate) fn agreed(&mut self, epoch: i32, isr: Vec<i32>, partition_epoch: i32) -> Effects {
+    pub(crate) fn on_isr_confirmed(
+        &mut self,
+        epoch: i32,
+        isr: Vec<i32>,
+        partition_epoch: i32,
+    ) -> Effects {
         let mut effects = Effects::default();
         if epoch == self.epoch && partition_epoch > self.partition_epoch {
-            self.adopt(isr, partition_epoch, &mut effects);
+            self.apply_isr(isr, partition_epoch, &mut effects);
         }
         effects
     }
 
-    fn adopt(&mut self, isr: Vec<i32>, partition_epoch: i32, effects: &mut Effects) {
+    fn apply_isr(&mut self, isr: Vec<i32>, partition_epoch: i32, effects: &mut Effects) {
         let Role::Leader(leading) = &mut self.role else { return };
-        (leading.isr, leading.asked) = (isr.clone(), None);
+        (leading.isr, leading.pending_isr) = (isr.clone(), None);
         self.partition_epoch = partition_epoch;
         let ends = leading.followers.iter().map(|(id, f)| (*id, f.end)).collect();
         // Emit the event before advancing, so that it has the high watermark at which the ISR
@@ -475,29 +488,34 @@ impl Partition {
             ends,
             watermark: self.watermark,
         });
-        self.advance(effects);
+        self.advance_watermark(effects);
     }
 
     /// Applies a high watermark received from a leader, given as (id, leader epoch). `end` is the
     /// local log end offset.
-    pub(crate) fn heard(&mut self, by: (i32, i32), watermark: i64, end: i64) -> Effects {
+    pub(crate) fn on_leader_watermark(
+        &mut self,
+        leader: (i32, i32),
+        watermark: i64,
+        end: i64,
+    ) -> Effects {
         let mut effects = Effects::default();
-        if self.accepts(by.0, by.1) && watermark.min(end) > self.watermark {
+        if self.accepts_fetch_response(leader.0, leader.1) && watermark.min(end) > self.watermark {
             self.watermark = watermark.min(end);
-            self.show(&mut effects);
+            self.emit_watermark(&mut effects);
         }
         effects
     }
 
     /// Advances the high watermark as far as the ISR allows.
-    fn advance(&mut self, effects: &mut Effects) {
+    fn advance_watermark(&mut self, effects: &mut Effects) {
         let Role::Leader(leading) = &self.role else { return };
         let end_of = |id: &i32| match *id == self.rules.me {
             true => leading.ends.durable,
             false => leading.followers.get(id).map_or(-1, |f| f.end),
         };
-        let asked = leading.asked.iter().flatten();
-        let counted = leading.isr.iter().chain(asked).chain([&self.rules.me]).map(end_of);
+        let pending = leading.pending_isr.iter().flatten();
+        let counted = leading.isr.iter().chain(pending).chain([&self.rules.me]).map(end_of);
         let reached = match self.rules.plants.watermark_is_furthest {
             true => counted.max(),
             false => counted.min(),
@@ -505,24 +523,25 @@ impl Partition {
         let reached = reached.unwrap_or(-1);
         // In the brokers of the report `chronik_releases`, only a produced batch advances the high
         // watermark (`update_partition_offset`).
-        let waits = self.rules.from_metadata && reached <= leading.began;
-        let waits = waits || (self.rules.strict && leading.isr.len() < self.min_isr());
-        if reached > self.watermark && !waits {
+        let held_back = self.rules.watermark_from_metadata && reached <= leading.epoch_start_offset;
+        let held_back =
+            held_back || (self.rules.strict_min_isr && leading.isr.len() < self.min_isr());
+        if reached > self.watermark && !held_back {
             self.watermark = reached;
         }
-        if self.shows(leading) {
-            self.show(effects);
+        if self.exposes_watermark(leading) {
+            self.emit_watermark(effects);
         }
     }
 
-    fn show(&mut self, effects: &mut Effects) {
-        if self.shown != Some(self.watermark) {
-            self.shown = Some(self.watermark);
+    fn emit_watermark(&mut self, effects: &mut Effects) {
+        if self.emitted_watermark != Some(self.watermark) {
+            self.emitted_watermark = Some(self.watermark);
             effects.events.push(Event::Watermark {
                 place: self.place.clone(),
                 epoch: self.epoch,
                 end: self.watermark,
-                leads: self.leads(),
+                leads: self.is_leader(),
             });
         }
     }

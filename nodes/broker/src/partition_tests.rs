@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::*;
 use crate::rules::Plants;
 
-pub(super) fn rules() -> Rules {
-    Rules {
+pub(super) fn rules() -> ReplicationRules {
+    ReplicationRules {
         me: 1,
         min_isr: 2,
         lag_max: Duration::from_secs(10),
-        strict: false,
-        from_metadata: false,
+        strict_min_isr: false,
+        watermark_from_metadata: false,
         two_without_self: false,
         register_after: false,
         plants: Plants::default(),
@@ -22,7 +22,7 @@ pub(super) fn rules() -> Rules {
 
 const ALL: &[i32] = &[1, 2, 3];
 
-pub(super) fn said(
+pub(super) fn partition_state(
     leader: i32,
     leader_epoch: i32,
     partition_epoch: i32,
@@ -38,9 +38,13 @@ fn at(ms: u64) -> Mono {
     Mono(ms * 1_000_000)
 }
 
-fn leader_with(rules: Rules, isr: &[i32], end: i64) -> Partition {
-    let mut partition = Partition::new(Place::new("t", 0), rules, 0);
-    partition.update((&said(1, 5, 7, isr), &[]), Ends { end, durable: end }, at(0));
+fn leader_with(rules: ReplicationRules, isr: &[i32], end: i64) -> Partition {
+    let mut partition = Partition::new(PartitionId::new("t", 0), rules, 0);
+    partition.update(
+        (&partition_state(1, 5, 7, isr), &[]),
+        EndOffsets { end, durable: end },
+        at(0),
+    );
     partition
 }
 
@@ -49,167 +53,204 @@ fn leader(isr: &[i32], end: i64) -> Partition {
 }
 
 /// Appends up to `end` and makes it durable.
-fn grow(partition: &mut Partition, end: i64) {
-    partition.appended(end);
-    partition.synced(end);
+fn append_durably(partition: &mut Partition, end: i64) {
+    partition.on_append(end);
+    partition.on_fsync(end);
 }
 
-fn words(effects: &Effects) -> Vec<&'static str> {
+fn event_names(effects: &Effects) -> Vec<&'static str> {
     effects.events.iter().map(host::Event::word).collect()
 }
 
 #[test]
 fn watermark_is_minimum_end_offset_of_isr() {
     let mut partition = leader(ALL, 0);
-    grow(&mut partition, 10);
-    partition.fetched((2, 1), 10, at(1)).unwrap();
-    assert_eq!(partition.visible(), Ok(0));
-    let effects = partition.fetched((3, 1), 4, at(1)).unwrap();
-    assert_eq!(words(&effects), ["watermark"]);
-    assert_eq!((partition.visible(), partition.replicated()), (Ok(4), 4));
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
+    assert_eq!(partition.visible_end(), Ok(0));
+    let effects = partition.on_follower_fetch((3, 1), 4, at(1)).unwrap();
+    assert_eq!(event_names(&effects), ["watermark"]);
+    assert_eq!((partition.visible_end(), partition.replicated()), (Ok(4), 4));
     assert_eq!(effects.acknowledged, Some((-1, 4, true)));
 }
 
 #[test]
 fn leader_log_counts_only_up_to_durable_offset() {
     let mut partition = leader(ALL, 0);
-    partition.appended(10);
-    partition.fetched((2, 1), 10, at(1)).unwrap();
-    partition.fetched((3, 1), 10, at(1)).unwrap();
-    assert_eq!(partition.visible(), Ok(0));
-    partition.synced(7);
-    assert_eq!((partition.visible(), partition.durable()), (Ok(7), 7));
+    partition.on_append(10);
+    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
+    partition.on_follower_fetch((3, 1), 10, at(1)).unwrap();
+    assert_eq!(partition.visible_end(), Ok(0));
+    partition.on_fsync(7);
+    assert_eq!((partition.visible_end(), partition.durable()), (Ok(7), 7));
 }
 
 #[test]
 fn new_leader_hides_watermark_until_epoch_start_offset() {
     let mut partition = leader(ALL, 10);
-    assert_eq!(partition.visible(), Err(Kafka::OffsetNotAvailable));
-    partition.fetched((2, 1), 10, at(1)).unwrap();
-    assert!(partition.fetched((3, 1), 9, at(1)).unwrap().events.is_empty());
-    assert_eq!(partition.visible(), Err(Kafka::OffsetNotAvailable));
-    assert_eq!(words(&partition.fetched((3, 1), 10, at(2)).unwrap()), ["watermark"]);
-    assert_eq!(partition.visible(), Ok(10));
+    assert_eq!(partition.visible_end(), Err(Kafka::OffsetNotAvailable));
+    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
+    assert!(partition.on_follower_fetch((3, 1), 9, at(1)).unwrap().events.is_empty());
+    assert_eq!(partition.visible_end(), Err(Kafka::OffsetNotAvailable));
+    assert_eq!(
+        event_names(&partition.on_follower_fetch((3, 1), 10, at(2)).unwrap()),
+        ["watermark"]
+    );
+    assert_eq!(partition.visible_end(), Ok(10));
 }
 
 #[test]
 fn watermark_from_metadata_is_exposed_immediately() {
-    let rules = Rules { from_metadata: true, ..rules() };
+    let rules = ReplicationRules { watermark_from_metadata: true, ..rules() };
     let mut partition = leader_with(rules, &[1], 10);
     assert_eq!(
-        partition.visible(),
+        partition.visible_end(),
         Ok(0),
         "records past the metadata's watermark are hidden from consumers"
     );
-    partition.synced(10);
-    assert_eq!(partition.visible(), Ok(0));
-    grow(&mut partition, 11);
-    assert_eq!(partition.visible(), Ok(11));
+    partition.on_fsync(10);
+    assert_eq!(partition.visible_end(), Ok(0));
+    append_durably(&mut partition, 11);
+    assert_eq!(partition.visible_end(), Ok(11));
 }
 
 #[test]
 fn requests_with_wrong_leader_epoch_are_rejected() {
     let mut partition = leader(ALL, 0);
-    assert_eq!(partition.admits(-1), Ok(()));
-    assert_eq!(partition.admits(5), Ok(()));
-    assert_eq!(partition.admits(4), Err(Kafka::FencedLeaderEpoch));
-    assert_eq!(partition.admits(6), Err(Kafka::UnknownLeaderEpoch));
-    let effects = partition.update((&said(2, 6, 8, ALL), &[]), Ends { end: 0, durable: 0 }, at(1));
-    assert_eq!(words(&effects), ["leader_ends", "follower_begins"]);
-    assert!(effects.lost && partition.accepts(2, 6) && !partition.accepts(2, 5));
-    assert_eq!(partition.admits(6), Err(Kafka::NotLeaderOrFollower));
-    let late = partition.update((&said(1, 5, 7, ALL), &[]), Ends { end: 0, durable: 0 }, at(2));
-    assert!(late.events.is_empty() && !partition.leads(), "stale metadata is ignored");
+    assert_eq!(partition.check_leader_epoch(-1), Ok(()));
+    assert_eq!(partition.check_leader_epoch(5), Ok(()));
+    assert_eq!(partition.check_leader_epoch(4), Err(Kafka::FencedLeaderEpoch));
+    assert_eq!(partition.check_leader_epoch(6), Err(Kafka::UnknownLeaderEpoch));
+    let effects = partition.update(
+        (&partition_state(2, 6, 8, ALL), &[]),
+        EndOffsets { end: 0, durable: 0 },
+        at(1),
+    );
+    assert_eq!(event_names(&effects), ["leader_ends", "follower_begins"]);
+    assert!(
+        effects.leadership_lost
+            && partition.accepts_fetch_response(2, 6)
+            && !partition.accepts_fetch_response(2, 5)
+    );
+    assert_eq!(partition.check_leader_epoch(6), Err(Kafka::NotLeaderOrFollower));
+    let late = partition.update(
+        (&partition_state(1, 5, 7, ALL), &[]),
+        EndOffsets { end: 0, durable: 0 },
+        at(2),
+    );
+    assert!(late.events.is_empty() && !partition.is_leader(), "stale metadata is ignored");
 }
 
 #[test]
 fn lagging_follower_counts_until_controller_confirms_shrink() {
     let mut partition = leader(ALL, 0);
-    partition.fetched((2, 1), 0, at(0)).unwrap();
-    partition.fetched((3, 1), 0, at(0)).unwrap();
-    assert!(partition.look(at(20_000)).ask.is_none(), "a caught-up follower is not lagging");
-    grow(&mut partition, 10);
-    partition.fetched((2, 1), 10, at(9_000)).unwrap();
-    assert!(partition.look(at(9_000)).ask.is_none());
-    let ask = partition.look(at(10_001)).ask.unwrap();
-    assert_eq!(ask, Ask { leader_epoch: 5, partition_epoch: 7, isr: vec![1, 2] });
-    assert_eq!(partition.visible(), Ok(0), "the ISR shrink is not confirmed yet");
-    assert!(partition.look(at(11_000)).ask.is_none(), "only one ISR proposal is in flight");
-    let effects = partition.agreed(5, vec![1, 2], 8);
-    assert_eq!(words(&effects), ["isr_changed", "watermark"]);
-    assert_eq!((partition.visible(), partition.in_sync()), (Ok(10), (2, 2)));
+    partition.on_follower_fetch((2, 1), 0, at(0)).unwrap();
+    partition.on_follower_fetch((3, 1), 0, at(0)).unwrap();
+    assert!(
+        partition.maybe_shrink_isr(at(20_000)).isr_proposal.is_none(),
+        "a caught-up follower is not lagging"
+    );
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 10, at(9_000)).unwrap();
+    assert!(partition.maybe_shrink_isr(at(9_000)).isr_proposal.is_none());
+    let proposal = partition.maybe_shrink_isr(at(10_001)).isr_proposal.unwrap();
+    assert_eq!(proposal, IsrProposal { leader_epoch: 5, partition_epoch: 7, isr: vec![1, 2] });
+    assert_eq!(partition.visible_end(), Ok(0), "the ISR shrink is not confirmed yet");
+    assert!(
+        partition.maybe_shrink_isr(at(11_000)).isr_proposal.is_none(),
+        "only one ISR proposal is in flight"
+    );
+    let effects = partition.on_isr_confirmed(5, vec![1, 2], 8);
+    assert_eq!(event_names(&effects), ["isr_changed", "watermark"]);
+    assert_eq!((partition.visible_end(), partition.isr_size_and_min()), (Ok(10), (2, 2)));
 }
 
 #[test]
 fn joining_follower_counts_once_proposed() {
     let mut partition = leader(&[1, 2], 0);
-    grow(&mut partition, 10);
-    partition.fetched((2, 1), 8, at(1)).unwrap();
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 8, at(1)).unwrap();
     assert!(
-        partition.fetched((3, 1), 7, at(1)).unwrap().ask.is_none(),
+        partition.on_follower_fetch((3, 1), 7, at(1)).unwrap().isr_proposal.is_none(),
         "broker 3 is below the high watermark of 8"
     );
-    let ask = partition.fetched((3, 1), 8, at(2)).unwrap().ask.unwrap();
-    assert_eq!(ask.isr, ALL);
-    partition.fetched((2, 1), 10, at(3)).unwrap();
-    assert_eq!(partition.visible(), Ok(8), "broker 3 already counts towards the high watermark");
-    partition.agreed(5, vec![1, 2], 8);
-    assert_eq!(partition.visible(), Ok(10), "broker 3 stops counting once a newer ISR excludes it");
-    assert!(partition.fetched((3, 1), 9, at(4)).unwrap().ask.is_none());
-    partition.update((&said(1, 5, 7, &[1, 2]), &[3]), Ends { end: 10, durable: 10 }, at(5));
+    let proposal = partition.on_follower_fetch((3, 1), 8, at(2)).unwrap().isr_proposal.unwrap();
+    assert_eq!(proposal.isr, ALL);
+    partition.on_follower_fetch((2, 1), 10, at(3)).unwrap();
+    assert_eq!(
+        partition.visible_end(),
+        Ok(8),
+        "broker 3 already counts towards the high watermark"
+    );
+    partition.on_isr_confirmed(5, vec![1, 2], 8);
+    assert_eq!(
+        partition.visible_end(),
+        Ok(10),
+        "broker 3 stops counting once a newer ISR excludes it"
+    );
+    assert!(partition.on_follower_fetch((3, 1), 9, at(4)).unwrap().isr_proposal.is_none());
+    partition.update(
+        (&partition_state(1, 5, 7, &[1, 2]), &[3]),
+        EndOffsets { end: 10, durable: 10 },
+        at(5),
+    );
     assert!(
-        partition.fetched((3, 1), 10, at(6)).unwrap().ask.is_none(),
+        partition.on_follower_fetch((3, 1), 10, at(6)).unwrap().isr_proposal.is_none(),
         "a fenced broker cannot join the ISR"
     );
 }
 
 #[test]
 fn acks_all_requires_min_isr() {
-    assert!(leader(&[1, 2], 0).suffices());
-    assert!(!leader(&[1], 0).suffices());
-    let mut alone = Partition::new(Place::new("t", 0), rules(), 0);
-    let said = PartitionState { replicas: vec![1], ..said(1, 0, 0, &[1]) };
-    alone.update((&said, &[]), Ends { end: 0, durable: 0 }, at(0));
-    assert!(alone.suffices(), "the minimum ISR size is capped at the replica count");
+    assert!(leader(&[1, 2], 0).has_min_isr());
+    assert!(!leader(&[1], 0).has_min_isr());
+    let mut alone = Partition::new(PartitionId::new("t", 0), rules(), 0);
+    let said = PartitionState { replicas: vec![1], ..partition_state(1, 0, 0, &[1]) };
+    alone.update((&said, &[]), EndOffsets { end: 0, durable: 0 }, at(0));
+    assert!(alone.has_min_isr(), "the minimum ISR size is capped at the replica count");
 }
 
 #[test]
 fn two_without_self_waits_for_two_followers() {
-    let mut partition = leader_with(Rules { two_without_self: true, ..rules() }, &[1, 2], 0);
-    grow(&mut partition, 10);
-    partition.fetched((2, 1), 10, at(1)).unwrap();
-    assert_eq!((partition.replicated(), partition.visible()), (-1, Ok(10)));
-    partition.fetched((3, 1), 6, at(1)).unwrap();
+    let mut partition =
+        leader_with(ReplicationRules { two_without_self: true, ..rules() }, &[1, 2], 0);
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
+    assert_eq!((partition.replicated(), partition.visible_end()), (-1, Ok(10)));
+    partition.on_follower_fetch((3, 1), 6, at(1)).unwrap();
     assert_eq!(partition.replicated(), 6);
 }
 
 #[test]
 fn injected_bugs_behave_as_described() {
-    let planted = |plants| leader_with(Rules { plants, ..rules() }, ALL, 0);
+    let with_bugs = |plants| leader_with(ReplicationRules { plants, ..rules() }, ALL, 0);
     let grown = |mut partition: Partition| {
-        partition.appended(10);
-        partition.synced(9);
-        partition.fetched((2, 1), 8, at(1)).unwrap();
+        partition.on_append(10);
+        partition.on_fsync(9);
+        partition.on_follower_fetch((2, 1), 8, at(1)).unwrap();
         partition
     };
     let none = Plants::default();
-    let partition = grown(planted(Plants { all_means_min_isr: true, ..none }));
-    assert_eq!((partition.replicated(), partition.visible()), (8, Ok(0)));
-    let partition = grown(planted(Plants { watermark_is_furthest: true, ..none }));
-    assert_eq!(partition.visible(), Ok(9));
-    let partition = grown(planted(Plants { fetch_beyond_watermark: true, ..none }));
-    assert_eq!(partition.visible(), Ok(10));
-    let mut partition = grown(planted(Plants { isr_shrunk_locally: true, ..none }));
-    assert!(partition.look(at(30_000)).ask.is_some());
-    assert_eq!(partition.visible(), Ok(9));
-    let partition = planted(Plants { epoch_unchecked: true, ..none });
-    assert_eq!((partition.admits(4), partition.admits(6)), (Ok(()), Ok(())));
-    let early = Rules { plants: Plants { joins_isr_early: true, ..none }, ..rules() };
+    let partition = grown(with_bugs(Plants { all_means_min_isr: true, ..none }));
+    assert_eq!((partition.replicated(), partition.visible_end()), (8, Ok(0)));
+    let partition = grown(with_bugs(Plants { watermark_is_furthest: true, ..none }));
+    assert_eq!(partition.visible_end(), Ok(9));
+    let partition = grown(with_bugs(Plants { fetch_beyond_watermark: true, ..none }));
+    assert_eq!(partition.visible_end(), Ok(10));
+    let mut partition = grown(with_bugs(Plants { isr_shrunk_locally: true, ..none }));
+    assert!(partition.maybe_shrink_isr(at(30_000)).isr_proposal.is_some());
+    assert_eq!(partition.visible_end(), Ok(9));
+    let partition = with_bugs(Plants { epoch_unchecked: true, ..none });
+    assert_eq!(
+        (partition.check_leader_epoch(4), partition.check_leader_epoch(6)),
+        (Ok(()), Ok(()))
+    );
+    let early = ReplicationRules { plants: Plants { joins_isr_early: true, ..none }, ..rules() };
     let mut partition = leader_with(early, &[1], 0);
-    grow(&mut partition, 10);
-    assert!(partition.fetched((3, 1), 2, at(1)).unwrap().ask.is_some());
-    let few = Rules { plants: Plants { min_isr_ignored: true, ..none }, ..rules() };
-    assert!(leader_with(few, &[1], 0).suffices());
+    append_durably(&mut partition, 10);
+    assert!(partition.on_follower_fetch((3, 1), 2, at(1)).unwrap().isr_proposal.is_some());
+    let few = ReplicationRules { plants: Plants { min_isr_ignored: true, ..none }, ..rules() };
+    assert!(leader_with(few, &[1], 0).has_min_isr());
 }
 
 #[derive(Clone, Debug)]
@@ -217,9 +258,9 @@ enum Step {
     Append(i64),
     Sync(i64),
     Fetch(i32, i64),
-    Look,
+    CheckLag,
     /// The controller accepts (`true`) or rejects the pending ISR proposal.
-    Answer(bool),
+    ControllerResponse(bool),
     /// The broker with this id is elected leader.
     Elect(i32),
 }
@@ -229,9 +270,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => (1i64..5).prop_map(Step::Append),
         4 => (0i64..5).prop_map(Step::Sync),
         8 => (2i32..4, 0i64..6).prop_map(|(who, back)| Step::Fetch(who, back)),
-        1 => Just(Step::Look),
-        2 => Just(Step::Answer(true)),
-        1 => Just(Step::Answer(false)),
+        1 => Just(Step::CheckLag),
+        2 => Just(Step::ControllerResponse(true)),
+        1 => Just(Step::ControllerResponse(false)),
         2 => (1i32..3).prop_map(Step::Elect),
     ];
     prop::collection::vec(step, 1..80)
@@ -251,46 +292,46 @@ proptest! {
         let mut end = 0i64;
         let mut durable = 0i64;
         let mut ends = [0i64; 4];
-        let mut asked = None::<Ask>;
+        let mut asked = None::<IsrProposal>;
         let mut shown = 0i64;
         let mut now = 0u64;
         for step in steps {
             now += 3_000;
             let before = (partition.epoch(), partition.watermark());
             let effects = match step {
-                Step::Append(n) if partition.leads() => {
+                Step::Append(n) if partition.is_leader() => {
                     end += n;
-                    partition.appended(end);
+                    partition.on_append(end);
                     Effects::default()
                 }
                 Step::Append(_) => Effects::default(),
                 Step::Sync(back) => {
                     durable = durable.max(end - back);
-                    partition.synced(durable)
+                    partition.on_fsync(durable)
                 }
-                Step::Fetch(who, back) if partition.leads() => {
+                Step::Fetch(who, back) if partition.is_leader() => {
                     let at_least = ends[who as usize];
                     let offset = at_least.max(end - back);
                     ends[who as usize] = offset;
-                    partition.fetched((who, 1), offset, at(now)).unwrap()
+                    partition.on_follower_fetch((who, 1), offset, at(now)).unwrap()
                 }
                 Step::Fetch(..) => Effects::default(),
-                Step::Look => partition.look(at(now)),
-                Step::Answer(agrees) => match asked.take() {
+                Step::CheckLag => partition.maybe_shrink_isr(at(now)),
+                Step::ControllerResponse(agrees) => match asked.take() {
                     Some(ask) => {
                         version += 1;
                         isr = if agrees { ask.isr } else { isr };
-                        partition.agreed(ask.leader_epoch, isr.clone(), version)
+                        partition.on_isr_confirmed(ask.leader_epoch, isr.clone(), version)
                     }
                     None => Effects::default(),
                 },
                 Step::Elect(leader) => {
                     (epoch, version, asked) = (epoch + 1, version + 1, None);
-                    let ends = Ends { end, durable };
-                    partition.update((&said(leader, epoch, version, &isr), &[]), ends, at(now))
+                    let ends = EndOffsets { end, durable };
+                    partition.update((&partition_state(leader, epoch, version, &isr), &[]), ends, at(now))
                 }
             };
-            if let Some(ask) = effects.ask {
+            if let Some(ask) = effects.isr_proposal {
                 prop_assert!(ask.isr.contains(&1) && asked.is_none());
                 asked = Some(ask);
             }
@@ -299,7 +340,7 @@ proptest! {
             if before.0 == partition.epoch() {
                 prop_assert!(partition.watermark() >= before.1);
             }
-            if let Ok(visible) = partition.visible() {
+            if let Ok(visible) = partition.visible_end() {
                 prop_assert!(visible >= shown, "visible offset went back to {visible} from {shown}");
                 shown = visible;
             }
@@ -310,16 +351,16 @@ proptest! {
 #[test]
 fn delayed_fetch_is_ignored_unless_follower_restarted() {
     let mut partition = leader(&[1, 2], 0);
-    grow(&mut partition, 10);
-    partition.fetched((2, 1), 10, at(1)).unwrap();
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
     assert_eq!(partition.replicated(), 10);
-    let effects = partition.fetched((2, 1), 4, at(2)).unwrap();
-    assert!(effects.acknowledged.is_none() && effects.ask.is_none());
-    let effects = partition.fetched((2, 5), 4, at(3)).unwrap();
+    let effects = partition.on_follower_fetch((2, 1), 4, at(2)).unwrap();
+    assert!(effects.acknowledged.is_none() && effects.isr_proposal.is_none());
+    let effects = partition.on_follower_fetch((2, 5), 4, at(3)).unwrap();
     assert_eq!(effects.acknowledged, Some((10, 4, true)), "the restarted follower lost records");
-    let effects = partition.fetched((2, 1), 10, at(4)).unwrap();
+    let effects = partition.on_follower_fetch((2, 1), 10, at(4)).unwrap();
     assert!(
-        effects.acknowledged.is_none() && effects.ask.is_none(),
+        effects.acknowledged.is_none() && effects.isr_proposal.is_none(),
         "a fetch from before the restart is ignored"
     );
 }
@@ -327,11 +368,15 @@ fn delayed_fetch_is_ignored_unless_follower_restarted() {
 #[test]
 fn follower_accepts_watermark_only_from_current_leader_and_epoch() {
     let mut partition = leader(ALL, 0);
-    partition.update((&said(2, 6, 8, ALL), &[]), Ends { end: 10, durable: 10 }, at(1));
-    for by in [(2, 5), (3, 6)] {
-        partition.heard(by, 9, 10);
+    partition.update(
+        (&partition_state(2, 6, 8, ALL), &[]),
+        EndOffsets { end: 10, durable: 10 },
+        at(1),
+    );
+    for sender in [(2, 5), (3, 6)] {
+        partition.on_leader_watermark(sender, 9, 10);
         assert_eq!(partition.watermark(), 0);
     }
-    partition.heard((2, 6), 9, 10);
+    partition.on_leader_watermark((2, 6), 9, 10);
     assert_eq!(partition.watermark(), 9);
 }

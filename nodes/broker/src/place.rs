@@ -5,31 +5,31 @@
 use std::fmt;
 use std::sync::Arc;
 
-use host::{Fact, Facts};
+use host::{DigestField, DigestWriter};
 
 /// Identifies a partition by its topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct PartitionId {
     /// The topic name.
     pub topic: Arc<str>,
     /// The partition index, starting at 0.
     pub partition: u32,
 }
 
-impl Place {
+impl PartitionId {
     /// Creates the identifier of `partition` in `topic`.
-    pub fn new(topic: &str, partition: u32) -> Place {
-        Place { topic: topic.into(), partition }
+    pub fn new(topic: &str, partition: u32) -> PartitionId {
+        PartitionId { topic: topic.into(), partition }
     }
 }
 
-impl Fact for Place {
-    fn note(&self, facts: &mut Facts<'_>) {
+impl DigestField for PartitionId {
+    fn note(&self, facts: &mut DigestWriter<'_>) {
         facts.word(&self.topic).num(u64::from(self.partition));
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for PartitionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }

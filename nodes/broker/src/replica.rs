@@ -20,15 +20,15 @@ use crate::config::Own;
 use crate::control::{Control, Image, PartitionState, Settings};
 use crate::event::BrokerEvent as Event;
 use crate::hot_log::HotLog;
-use crate::log::{Log, Policy, Progress, Recent, Refusal};
-use crate::partition::{Ask, Effects, Ends, Partition};
-use crate::place::Place;
+use crate::log::{AppendError, CacheBudget, Log, Policy, Progress};
+use crate::partition::{Effects, EndOffsets, IsrProposal, Partition};
+use crate::place::PartitionId;
 use crate::retention::Retention;
-use crate::rules::Rules;
-use crate::waits::{Fate, Name, Pending, Until, Waits};
+use crate::rules::ReplicationRules;
+use crate::waits::{PendingProduce, WaitCondition, WaitOutcome, WaiterKey, Waits};
 
 /// Delay before retrying an ISR proposal that the controller neither accepted nor rejected.
-const PAUSE: Duration = Duration::from_millis(100);
+const ISR_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 struct State {
     partition: Partition,
@@ -36,47 +36,47 @@ struct State {
 }
 
 /// State shared by all replicas of a broker.
-pub(crate) struct Common {
+pub(crate) struct ReplicaContext {
     pub(crate) host: Host,
     pub(crate) members: Members,
     pub(crate) control: Control,
-    pub(crate) rules: Rules,
+    pub(crate) rules: ReplicationRules,
     pub(crate) hot: HotLog,
     /// The cache of recent batches, shared by all logs.
-    pub(crate) recent: Recent,
+    pub(crate) recent: CacheBudget,
     /// The thread that sends requests to the controller and handles log notifications.
     pub(crate) thread: Thread,
     /// The first log failure. `failure_signal` is notified when it is set.
-    pub(crate) failed: Mutex<Option<io::Error>>,
-    pub(crate) fails: Notify,
+    pub(crate) failure: Mutex<Option<io::Error>>,
+    pub(crate) failure_signal: Notify,
     pub(crate) retention: Retention,
 }
 
 /// This broker's replica of a partition.
 pub(crate) struct Replica {
-    pub(crate) place: Place,
+    pub(crate) place: PartitionId,
     pub(crate) log: Log,
-    common: Arc<Common>,
+    common: Arc<ReplicaContext>,
     me: Weak<Replica>,
     state: Mutex<State>,
     limits: Mutex<Limits>,
-    gate: RwLock<()>,
+    role_lock: RwLock<()>,
     /// Notified when a follower's log start offset changes.
-    begun: Notify,
+    log_start_changed: Notify,
 }
 
 /// The leader epoch and offsets of an appended batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Entered {
+pub(crate) struct AppendedBatch {
     pub(crate) epoch: i32,
     pub(crate) first: i64,
     pub(crate) last: i64,
-    pub(crate) repeated: bool,
+    pub(crate) duplicate: bool,
 }
 
 /// The result of looking up a fetch offset.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum FetchLookup {
     /// The fetch fails with this error.
     Error(Kafka),
     /// The follower's log diverges from the leader's. Holds the latest epoch that both may share,
@@ -89,18 +89,19 @@ pub(crate) enum Found {
 impl Replica {
     /// Opens a partition's log. The replica serves no requests until the metadata gives it a role.
     pub(crate) async fn open(
-        common: &Arc<Common>,
+        common: &Arc<ReplicaContext>,
         own: &Own,
-        place: Place,
+        place: PartitionId,
     ) -> io::Result<Arc<Replica>> {
-        let known: Arc<OnceLock<Weak<Replica>>> = Arc::default();
-        let hears = known.clone();
-        let told = Arc::new(move |progress| {
-            if let Some(replica) = hears.get().and_then(Weak::upgrade) {
-                replica.progress(progress);
+        let replica_slot: Arc<OnceLock<Weak<Replica>>> = Arc::default();
+        let callback_slot = replica_slot.clone();
+        let on_progress = Arc::new(move |progress| {
+            if let Some(replica) = callback_slot.get().and_then(Weak::upgrade) {
+                replica.on_log_progress(progress);
             }
         });
-        let log = Log::open(&common.host, &place, own, (&common.hot, &common.recent), told).await?;
+        let log = Log::open(&common.host, &place, own, (&common.hot, &common.recent), on_progress)
+            .await?;
         let partition = Partition::new(place.clone(), common.rules, log.start());
         let state = Mutex::new(State { partition, waits: Waits::default() });
         let common = common.clone();
@@ -109,81 +110,101 @@ impl Replica {
         let replica = Arc::new_cyclic(|me: &Weak<Replica>| {
             let me = me.clone();
             let begun = Notify::new();
-            Replica { place, log, common, me, state, limits, gate, begun }
+            Replica {
+                place,
+                log,
+                common,
+                me,
+                state,
+                limits,
+                role_lock: gate,
+                log_start_changed: begun,
+            }
         });
-        let _ = known.set(Arc::downgrade(&replica));
+        let _ = replica_slot.set(Arc::downgrade(&replica));
         // Reapply the policy now that the progress callback can reach the replica.
-        replica.log.govern(replica.log.policy());
+        replica.log.set_policy(replica.log.policy());
         Ok(replica)
     }
 
-    fn rules(&self) -> &Rules {
+    fn rules(&self) -> &ReplicationRules {
         &self.common.rules
     }
 
     /// Runs a state change under the lock and applies its effects.
-    fn happens(&self, what: impl FnOnce(&mut Partition) -> Effects) {
+    fn update_partition(&self, change: impl FnOnce(&mut Partition) -> Effects) {
         let mut state = self.state.lock();
-        let effects = what(&mut state.partition);
-        self.follows(&mut state, effects);
+        let effects = change(&mut state.partition);
+        self.apply_effects(&mut state, effects);
     }
 
-    fn follows(&self, state: &mut State, effects: Effects) {
-        let turned = effects.events.iter().any(|event| {
+    fn apply_effects(&self, state: &mut State, effects: Effects) {
+        let role_changed = effects.events.iter().any(|event| {
             matches!(event, Event::LeaderBegins { .. } | Event::FollowerBegins { .. })
         });
         for event in effects.events {
             self.common.host.emit(event);
         }
-        if effects.lost && !self.rules().plants.wait_outlives_epoch {
-            state.waits.lost();
+        if effects.leadership_lost && !self.rules().plants.wait_outlives_epoch {
+            state.waits.fail_all();
         }
-        if effects.lost || turned {
-            state.waits.turned();
+        if effects.leadership_lost || role_changed {
+            state.waits.wake_all_watchers();
         }
         if let Some((from, to, in_sync)) = effects.acknowledged
             && self.rules().register_after
-            && state.waits.acknowledged(from, to, in_sync)
+            && state.waits.record_ack(from, to, in_sync)
         {
             self.common.host.emit(Event::AckUntracked { place: self.place.clone(), end: to });
         }
         let partition = &state.partition;
-        state.waits.reached(partition.durable(), partition.replicated());
-        state.waits.moved(self.offered(), partition.visible().unwrap_or(i64::MIN));
-        if let Some(ask) = effects.ask {
-            self.ask(ask);
+        state.waits.complete_up_to(partition.durable(), partition.replicated());
+        state.waits.wake_ready_watchers(
+            self.follower_fetch_limit(),
+            partition.visible_end().unwrap_or(i64::MIN),
+        );
+        if let Some(ask) = effects.isr_proposal {
+            self.spawn_isr_proposal(ask);
         }
     }
 
-    fn progress(&self, progress: Progress) {
+    fn on_log_progress(&self, progress: Progress) {
         match progress {
-            Progress::Durable(end) => self.happens(|partition| partition.synced(end)),
-            Progress::Governed => Retention::watch(&self.common, &self.me),
+            Progress::Durable(end) => self.update_partition(|partition| partition.on_fsync(end)),
+            Progress::RetentionEnabled => Retention::watch(&self.common, &self.me),
             Progress::Failed(kind) => {
                 let why = self.log.failure().unwrap_or_else(|| kind.into());
-                let mut failed = self.common.failed.lock();
+                let mut failed = self.common.failure.lock();
                 failed.get_or_insert(why);
                 drop(failed);
-                self.common.fails.notify_one();
+                self.common.failure_signal.notify_one();
             }
         }
     }
 
     /// Spawns a task that sends an ISR proposal until the controller accepts or rejects it, or it
     /// becomes obsolete.
-    fn ask(&self, ask: Ask) {
+    fn spawn_isr_proposal(&self, ask: IsrProposal) {
         let Some(replica) = self.me.upgrade() else { return };
-        drop(self.common.thread.spawn("isr_ask", async move { replica.asking(ask).await }));
+        drop(
+            self.common
+                .thread
+                .spawn("isr_ask", async move { replica.send_isr_proposal(ask).await }),
+        );
     }
 
-    async fn asking(&self, Ask { leader_epoch, partition_epoch, isr }: Ask) {
-        let Common { host, control, .. } = &*self.common;
-        while self.state.lock().partition.awaits(leader_epoch, partition_epoch) {
-            let said =
+    async fn send_isr_proposal(
+        &self,
+        IsrProposal { leader_epoch, partition_epoch, isr }: IsrProposal,
+    ) {
+        let ReplicaContext { host, control, .. } = &*self.common;
+        while self.state.lock().partition.has_pending_isr(leader_epoch, partition_epoch) {
+            let result =
                 control.alter_partition(&self.place, leader_epoch, partition_epoch, &isr).await;
-            let code = match said {
+            let code = match result {
                 Ok((isr, version)) => {
-                    return self.happens(|p| p.agreed(leader_epoch, isr, version));
+                    return self
+                        .update_partition(|p| p.on_isr_confirmed(leader_epoch, isr, version));
                 }
                 Err(error) => error.0,
             };
@@ -193,30 +214,35 @@ impl Replica {
                 // Newer metadata is on its way.
                 return;
             }
-            host.clock().sleep(PAUSE).await;
+            host.clock().sleep(ISR_RETRY_DELAY).await;
         }
     }
 
     /// Applies the partition's state from the metadata.
-    pub(crate) async fn said(&self, said: &PartitionState, fenced: &[i32]) -> io::Result<()> {
-        let changes = {
+    pub(crate) async fn apply_metadata(
+        &self,
+        said: &PartitionState,
+        fenced: &[i32],
+    ) -> io::Result<()> {
+        let role_changes = {
             let partition = &self.state.lock().partition;
-            partition.differs(said.leader, said.leader_epoch)
+            partition.changes_role(said.leader, said.leader_epoch)
         };
-        let _alone = match changes {
-            true => Some(self.gate.write().await),
+        let _exclusive = match role_changes {
+            true => Some(self.role_lock.write().await),
             false => None,
         };
         let now = self.common.host.now();
-        self.happens(|partition| {
+        self.update_partition(|partition| {
             // Read the offsets under the lock, so that any later fsync is reported to the new role.
-            let ends = Ends { end: self.log.end(), durable: self.log.durable() };
+            let ends = EndOffsets { end: self.log.end(), durable: self.log.durable() };
             partition.update((said, fenced), ends, now)
         });
-        if changes && self.rules().plants.truncates_to_watermark {
-            let (follows, watermark) = self.see(|p| (p.follows().is_some(), p.watermark()));
+        if role_changes && self.rules().plants.truncates_to_watermark {
+            let (follows, watermark) =
+                self.with_partition(|p| (p.followed_leader().is_some(), p.watermark()));
             if follows && watermark > self.log.start() {
-                self.cut(watermark).await?;
+                self.truncate(watermark).await?;
             }
         }
         Ok(())
@@ -224,31 +250,32 @@ impl Replica {
 
     /// Stops leading or following before shutdown.
     pub(crate) async fn retire(&self) {
-        let _alone = self.gate.write().await;
-        self.happens(Partition::retire);
+        let _exclusive = self.role_lock.write().await;
+        self.update_partition(Partition::retire);
     }
 
     /// Stops serving requests and closes the log, because the topic was deleted.
     pub(crate) async fn remove(&self) {
         {
-            let _alone = self.gate.write().await;
-            self.happens(Partition::remove);
+            let _exclusive = self.role_lock.write().await;
+            self.update_partition(Partition::remove);
         }
         self.log.close().await;
     }
 
     /// Applies the topic's current settings.
-    pub(crate) fn govern(&self, settings: &Settings, own: &Own) {
-        let min_isr = settings.in_force("min.insync.replicas", own);
-        self.state.lock().partition.need(usize::try_from(min_isr).unwrap_or(1));
-        let most = u64::try_from(settings.in_force("max.message.bytes", own)).unwrap_or(0);
-        *self.limits.lock() = Limits::new(most, own.request_max.0);
+    pub(crate) fn apply_settings(&self, settings: &Settings, own: &Own) {
+        let min_isr = settings.effective_value("min.insync.replicas", own);
+        self.state.lock().partition.set_min_isr(usize::try_from(min_isr).unwrap_or(1));
+        let max_message_bytes =
+            u64::try_from(settings.effective_value("max.message.bytes", own)).unwrap_or(0);
+        *self.limits.lock() = Limits::new(max_message_bytes, own.request_max.0);
         // A negative value means unlimited.
-        let limit = |name| u64::try_from(settings.in_force(name, own)).ok();
-        self.log.govern(Policy {
+        let limit = |key| u64::try_from(settings.effective_value(key, own)).ok();
+        self.log.set_policy(Policy {
             retention: limit("retention.ms").map(Duration::from_millis),
             retention_bytes: limit("retention.bytes"),
-            segment: limit("segment.bytes").unwrap_or(own.segment.0),
+            segment_bytes: limit("segment.bytes").unwrap_or(own.segment.0),
         });
     }
 
@@ -258,12 +285,12 @@ impl Replica {
     }
 
     /// Proposes an ISR shrink if a follower has lagged for too long.
-    pub(crate) fn look(&self) {
+    pub(crate) fn maybe_shrink_isr(&self) {
         let now = self.common.host.now();
         let mut state = self.state.lock();
-        let effects = state.partition.look(now);
-        if effects.ask.is_some() {
-            self.follows(&mut state, effects);
+        let effects = state.partition.maybe_shrink_isr(now);
+        if effects.isr_proposal.is_some() {
+            self.apply_effects(&mut state, effects);
         }
     }
 
@@ -275,106 +302,111 @@ impl Replica {
         thread: &Thread,
         acks: i16,
         batch: Batch,
-    ) -> Result<Entered, (Kafka, &'static str)> {
+    ) -> Result<AppendedBatch, (Kafka, &'static str)> {
         // Wait before taking the role lock, so that backpressure on a producer cannot delay a role
         // change.
-        self.log.has_room().await;
-        let _shared = self.gate.read().await;
+        self.log.wait_for_capacity().await;
+        let _shared = self.role_lock.read().await;
         let epoch = {
             let partition = &self.state.lock().partition;
-            partition.admits(-1).map_err(|code| (code, "not_leader"))?;
-            if acks < 0 && !partition.suffices() {
+            partition.check_leader_epoch(-1).map_err(|code| (code, "not_leader"))?;
+            if acks < 0 && !partition.has_min_isr() {
                 return Err((Kafka::NotEnoughReplicas, "not_enough_replicas"));
             }
             partition.epoch()
         };
-        let appended = self.log.append(thread, epoch, batch).await.map_err(Refusal::told)?;
+        let appended =
+            self.log.append(thread, epoch, batch).await.map_err(AppendError::code_and_reason)?;
         let mut state = self.state.lock();
         let end = self.log.end();
-        state.partition.appended(end);
-        let visible = state.partition.visible().unwrap_or(i64::MIN);
-        state.waits.moved(self.offered(), visible);
+        state.partition.on_append(end);
+        let visible = state.partition.visible_end().unwrap_or(i64::MIN);
+        state.waits.wake_ready_watchers(self.follower_fetch_limit(), visible);
         let first = appended.first;
         let last = appended.last;
-        let repeated = appended.repeated;
-        Ok(Entered { epoch, first, last, repeated })
+        let repeated = appended.duplicate;
+        Ok(AppendedBatch { epoch, first, last, duplicate: repeated })
     }
 
     /// Registers a produce request as waiting for its appended batch. Returns `None` if there is
     /// nothing left to wait for.
-    pub(crate) async fn wait(
+    pub(crate) async fn register_waiter(
         &self,
         thread: &Thread,
-        entered: Entered,
+        batch_info: AppendedBatch,
         acks: i16,
-        (pending, part): (&Arc<Pending>, usize),
-    ) -> Option<Name> {
-        let end = entered.last + 1;
-        let until = if acks < 0 { Until::Replicated } else { Until::Durable };
-        let (name, needed) = {
+        (pending, part): (&Arc<PendingProduce>, usize),
+    ) -> Option<WaiterKey> {
+        let end = batch_info.last + 1;
+        let condition = if acks < 0 { WaitCondition::Replicated } else { WaitCondition::Durable };
+        let (key, needed) = {
             let mut state = self.state.lock();
-            if !state.partition.leads() || state.partition.epoch() != entered.epoch {
-                pending.settle(part, Fate::Lost);
+            if !state.partition.is_leader() || state.partition.epoch() != batch_info.epoch {
+                pending.settle(part, WaitOutcome::LeadershipLost);
                 return None;
             }
-            let others = state.partition.others();
-            if !self.rules().register_after || until == Until::Durable || others.is_none() {
+            let others = state.partition.required_follower_acks();
+            if !self.rules().register_after
+                || condition == WaitCondition::Durable
+                || others.is_none()
+            {
                 let durable = state.partition.durable();
                 let replicated = state.partition.replicated();
-                let name = state.waits.note(end, until, pending, part);
-                state.waits.reached(durable, replicated);
-                return Some(name);
+                let key = state.waits.register(end, condition, pending, part);
+                state.waits.complete_up_to(durable, replicated);
+                return Some(key);
             }
-            (state.waits.expose(end), others.unwrap_or(0))
+            (state.waits.reserve(end), others.unwrap_or(0))
         };
-        let until = Until::Heard { needed, in_sync: !self.rules().two_without_self };
+        let condition =
+            WaitCondition::Acknowledged { needed, isr_only: !self.rules().two_without_self };
         thread.run(Work { kind: "task_spawn", bytes: 0 }, || ()).await;
         let replica = self.me.upgrade()?;
         let pending = pending.clone();
-        let note = async move {
-            replica.state.lock().waits.note_exposed(name, until, &pending, part);
+        let register = async move {
+            replica.state.lock().waits.register_reserved(key, condition, &pending, part);
         };
-        drop(thread.spawn("note_wait", note));
-        Some(name)
+        drop(thread.spawn("note_wait", register));
+        Some(key)
     }
 
     /// Removes a waiter that timed out, and emits an event.
-    pub(crate) fn expired(&self, name: Name) {
-        self.gone(name);
-        self.common.host.emit(Event::WaitExpired { place: self.place.clone(), end: name.0 });
+    pub(crate) fn expire_waiter(&self, key: WaiterKey) {
+        self.cancel_waiter(key);
+        self.common.host.emit(Event::WaitExpired { place: self.place.clone(), end: key.0 });
     }
 
     /// Removes a waiter whose request was dropped.
-    pub(crate) fn gone(&self, name: Name) {
-        self.state.lock().waits.give_up(name);
+    pub(crate) fn cancel_waiter(&self, key: WaiterKey) {
+        self.state.lock().waits.cancel(key);
     }
 
     /// Emits the acknowledgement of a batch. Fails if leadership was lost or, for acks=all, the ISR
     /// has become too small.
     pub(crate) fn acknowledge(
         &self,
-        entered: Entered,
+        batch_info: AppendedBatch,
         acks: i16,
     ) -> Result<(), (Kafka, &'static str)> {
         let state = self.state.lock();
         let partition = &state.partition;
-        let leads = partition.leads() && partition.epoch() == entered.epoch;
+        let leads = partition.is_leader() && partition.epoch() == batch_info.epoch;
         if !leads && !self.rules().plants.wait_outlives_epoch {
             return Err((Kafka::NotLeaderOrFollower, "leads_no_more"));
         }
-        if leads && acks < 0 && !partition.suffices() {
+        if leads && acks < 0 && !partition.has_min_isr() {
             return Err((Kafka::NotEnoughReplicasAfterAppend, "not_enough_replicas_after_append"));
         }
-        let (isr, min_isr) = partition.in_sync();
+        let (isr, min_isr) = partition.isr_size_and_min();
         self.common.host.emit(Event::Acked {
             place: self.place.clone(),
-            epoch: entered.epoch,
-            first: entered.first,
-            last: entered.last,
+            epoch: batch_info.epoch,
+            first: batch_info.first,
+            last: batch_info.last,
             acks,
             isr,
             min_isr,
-            repeated: entered.repeated,
+            repeated: batch_info.duplicate,
         });
         Ok(())
     }
@@ -383,52 +415,60 @@ impl Replica {
 
     /// Looks up `offset` for a fetch. `follower_id` is `None` for a consumer. `last_epoch` is the
     /// leader epoch of the follower's last record.
-    pub(crate) fn find(&self, by: Option<i32>, epoch: i32, offset: i64, last_epoch: i32) -> Found {
+    pub(crate) fn lookup(
+        &self,
+        follower_id: Option<i32>,
+        epoch: i32,
+        offset: i64,
+        last_epoch: i32,
+    ) -> FetchLookup {
         let state = self.state.lock();
         let partition = &state.partition;
-        if let Err(error) = partition.admits(epoch) {
-            return Found::Error(error);
+        if let Err(error) = partition.check_leader_epoch(epoch) {
+            return FetchLookup::Error(error);
         }
-        if by.is_some_and(|follower| !partition.is_followed_by(follower)) {
-            return Found::Error(Kafka::NotLeaderOrFollower);
+        if follower_id.is_some_and(|follower| !partition.is_followed_by(follower)) {
+            return FetchLookup::Error(Kafka::NotLeaderOrFollower);
         }
-        let before = match by {
-            Some(_) => self.offered(),
-            None => match partition.visible() {
+        let before = match follower_id {
+            Some(_) => self.follower_fetch_limit(),
+            None => match partition.visible_end() {
                 Ok(visible) => visible,
-                Err(error) => return Found::Error(error),
+                Err(error) => return FetchLookup::Error(error),
             },
         };
         if last_epoch >= 0 && !self.rules().plants.epoch_unchecked {
             let (shared, end) = self.log.end_of_epoch(last_epoch);
             if shared < last_epoch || end < offset {
-                return Found::Diverging(shared, end);
+                return FetchLookup::Diverging(shared, end);
             }
         }
-        let start = match by {
+        let start = match follower_id {
             Some(_) => self.log.base(),
             None => self.log.start(),
         };
         // The follower's records before this log's first offset cannot be verified and may have
         // diverged.
-        let doubtful =
-            by.is_some() && offset == start && last_epoch >= 0 && !self.log.knows_before();
-        if doubtful || !(start..=self.log.end()).contains(&offset) {
-            return Found::Error(Kafka::OffsetOutOfRange);
+        let unverifiable = follower_id.is_some()
+            && offset == start
+            && last_epoch >= 0
+            && !self.log.has_epoch_before_base();
+        if unverifiable || !(start..=self.log.end()).contains(&offset) {
+            return FetchLookup::Error(Kafka::OffsetOutOfRange);
         }
-        Found::Records { before, watermark: partition.watermark(), epoch: partition.epoch() }
+        FetchLookup::Records { before, watermark: partition.watermark(), epoch: partition.epoch() }
     }
 
     /// The offset up to which followers may fetch. With `two_without_self`, the leader offers only
     /// durable records.
-    fn offered(&self) -> i64 {
+    fn follower_fetch_limit(&self) -> i64 {
         if self.rules().two_without_self { self.log.durable() } else { self.log.end() }
     }
 
     /// Handles a fetch at `offset` from a follower whose log matched the leader's in `epoch`.
     /// `follower` is its id and broker epoch, which must be current. `start` is its log start
     /// offset.
-    pub(crate) fn fetched(
+    pub(crate) fn on_follower_fetch(
         &self,
         follower: (i32, i64),
         epoch: i32,
@@ -436,36 +476,41 @@ impl Replica {
     ) -> Result<(), Kafka> {
         let now = self.common.host.now();
         let mut state = self.state.lock();
-        state.partition.admits(epoch)?;
-        let (id, boot) = follower;
-        let known = |image: &Image| image.brokers.get(&id).is_some_and(|b| b.epoch == boot);
+        state.partition.check_leader_epoch(epoch)?;
+        let (id, broker_epoch) = follower;
+        let is_current =
+            |image: &Image| image.brokers.get(&id).is_some_and(|b| b.epoch == broker_epoch);
         // Check under the lock: a new registration appears in the metadata before its effects reach
         // this partition.
         let unchecked = self.rules().plants.registration_unchecked;
-        if !unchecked && !self.common.control.metadata().with(known) {
+        if !unchecked && !self.common.control.metadata().with(is_current) {
             return Err(Kafka::StaleBrokerEpoch);
         }
-        let effects = state.partition.fetched(follower, offset, now)?;
-        if state.partition.begins(id, start) {
-            self.begun.notify_waiters();
+        let effects = state.partition.on_follower_fetch(follower, offset, now)?;
+        if state.partition.set_follower_start(id, start) {
+            self.log_start_changed.notify_waiters();
         }
-        self.follows(&mut state, effects);
+        self.apply_effects(&mut state, effects);
         Ok(())
     }
 
     /// Waits until the low watermark reaches `start` or the deadline passes, and returns the low
     /// watermark.
-    pub(crate) async fn low_watermark(&self, start: i64, until: Mono) -> Result<i64, Kafka> {
+    pub(crate) async fn wait_for_low_watermark(
+        &self,
+        start: i64,
+        deadline: Mono,
+    ) -> Result<i64, Kafka> {
         let clock = self.common.host.clock();
         loop {
-            let begun = self.begun.notified();
-            let low = self.see(|partition| partition.low_watermark(self.log.start()));
+            let changed = self.log_start_changed.notified();
+            let low = self.with_partition(|partition| partition.low_watermark(self.log.start()));
             let low = low.ok_or(Kafka::NotLeaderOrFollower)?;
-            let left = until.since(clock.now());
+            let left = deadline.since(clock.now());
             if low >= start || left.is_zero() {
                 return Ok(low);
             }
-            let _ = clock.within(left, begun).await;
+            let _ = clock.within(left, changed).await;
         }
     }
 
@@ -473,8 +518,8 @@ impl Replica {
     pub(crate) fn watch(&self, beyond: i64, follower: bool, signal: &Arc<Notify>, token: u64) {
         let mut state = self.state.lock();
         state.waits.watch(beyond, follower, signal, token);
-        let visible = state.partition.visible().unwrap_or(i64::MIN);
-        state.waits.moved(self.offered(), visible);
+        let visible = state.partition.visible_end().unwrap_or(i64::MIN);
+        state.waits.wake_ready_watchers(self.follower_fetch_limit(), visible);
     }
 
     /// Removes the watcher registered with `token`.
@@ -483,40 +528,40 @@ impl Replica {
     }
 
     /// Calls `f` with the partition state locked.
-    pub(crate) fn see<R>(&self, look: impl FnOnce(&Partition) -> R) -> R {
-        look(&self.state.lock().partition)
+    pub(crate) fn with_partition<R>(&self, f: impl FnOnce(&Partition) -> R) -> R {
+        f(&self.state.lock().partition)
     }
 
     // Follower path.
 
     /// Takes the role lock exclusively, so that a follower can modify the log.
-    pub(crate) async fn alone(&self) -> RwLockWriteGuard<'_, ()> {
-        self.gate.write().await
+    pub(crate) async fn lock_exclusive(&self) -> RwLockWriteGuard<'_, ()> {
+        self.role_lock.write().await
     }
 
     /// Applies a high watermark received from a leader, given as (id, leader epoch).
-    pub(crate) fn heard(&self, by: (i32, i32), watermark: i64) {
+    pub(crate) fn on_leader_watermark(&self, leader: (i32, i32), watermark: i64) {
         let end = self.log.end();
-        self.happens(|partition| partition.heard(by, watermark, end));
+        self.update_partition(|partition| partition.on_leader_watermark(leader, watermark, end));
     }
 
     /// Empties the log and restarts it at `base`, because the leader has no earlier records. The
     /// caller must hold the exclusive lock.
-    pub(crate) async fn begin_anew(&self, base: i64) -> io::Result<()> {
-        self.log.begin_anew(base).await?;
-        self.state.lock().partition.emptied(base);
+    pub(crate) async fn reset_to(&self, base: i64) -> io::Result<()> {
+        self.log.reset_to(base).await?;
+        self.state.lock().partition.on_reset(base);
         Ok(())
     }
 
     /// Truncates the log to `end`, where it diverges from the leader's. The caller must hold the
     /// exclusive lock.
-    pub(crate) async fn cut(&self, end: i64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, end: i64) -> io::Result<()> {
         if end >= self.log.end() {
             return Ok(());
         }
         self.log.truncate(end).await?;
         let mut state = self.state.lock();
-        state.partition.cut(self.log.end());
+        state.partition.on_truncate(self.log.end());
         let place = self.place.clone();
         let epoch = state.partition.epoch();
         self.common.host.emit(Event::Truncated { place, end: self.log.end(), epoch });

@@ -20,37 +20,37 @@ use crate::config::Own;
 use crate::control::{Image, Topic};
 use crate::event::BrokerEvent as Event;
 use crate::follow::Fetcher;
-use crate::place::Place;
-use crate::replica::{Common, Replica};
+use crate::place::PartitionId;
+use crate::replica::{Replica, ReplicaContext};
 
 /// A replica and the marker id of its topic.
-type Marked = (Arc<Replica>, u64);
-type ByTopic = BTreeMap<Arc<str>, BTreeMap<u32, Marked>>;
+type MarkedReplica = (Arc<Replica>, u64);
+type ByTopic = BTreeMap<Arc<str>, BTreeMap<u32, MarkedReplica>>;
 
 /// The directory that a removed replica's files are moved to before they are deleted.
-const GONE: &str = "gone/";
+const TRASH_DIR: &str = "gone/";
 
 /// The marker file of a clean shutdown.
-pub(crate) const STOPPED: &str = "log/stopped";
+pub(crate) const CLEAN_SHUTDOWN_FILE: &str = "log/stopped";
 
 /// The replicas of a broker.
 pub(crate) struct Replicas {
-    pub(crate) common: Arc<Common>,
+    pub(crate) common: Arc<ReplicaContext>,
     own: Own,
     all: Mutex<ByTopic>,
     /// One fetcher per leader id.
     fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
     /// Notified when metadata has been applied to a partition.
-    followed: Notify,
+    metadata_applied: Notify,
 }
 
 impl Replicas {
     /// Creates an empty set of replicas.
-    pub(crate) fn new(common: Arc<Common>, own: &Own) -> Replicas {
+    pub(crate) fn new(common: Arc<ReplicaContext>, own: &Own) -> Replicas {
         let all = Mutex::default();
         let fetchers = Mutex::default();
         let followed = Notify::new();
-        Replicas { common, own: own.clone(), all, fetchers, followed }
+        Replicas { common, own: own.clone(), all, fetchers, metadata_applied: followed }
     }
 
     /// Returns this broker's replica of a partition.
@@ -61,14 +61,14 @@ impl Replicas {
 
     /// Returns all replicas, ordered by topic and partition.
     pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
-        self.marked().into_iter().map(|(replica, _)| replica).collect()
+        self.all_with_markers().into_iter().map(|(replica, _)| replica).collect()
     }
 
-    fn marked(&self) -> Vec<Marked> {
+    fn all_with_markers(&self) -> Vec<MarkedReplica> {
         self.all.lock().values().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    async fn open(&self, place: Place, mark: u64) -> io::Result<Arc<Replica>> {
+    async fn open(&self, place: PartitionId, mark: u64) -> io::Result<Arc<Replica>> {
         let replica = Replica::open(&self.common, &self.own, place.clone()).await?;
         let mut all = self.all.lock();
         let topic = all.entry(place.topic).or_default();
@@ -77,33 +77,33 @@ impl Replicas {
 
     /// Opens every log on disk. Returns whether the previous shutdown was clean, and removes the
     /// marker so that it applies to this boot only.
-    pub(crate) async fn open_found(&self) -> io::Result<bool> {
+    pub(crate) async fn open_existing(&self) -> io::Result<bool> {
         let disk = self.common.host.disk();
         let names = disk.list("log/").await?;
-        let stopped = names.iter().any(|name| name == STOPPED);
-        if stopped {
-            disk.remove(STOPPED).await?;
+        let clean_shutdown = names.iter().any(|name| name == CLEAN_SHUTDOWN_FILE);
+        if clean_shutdown {
+            disk.remove(CLEAN_SHUTDOWN_FILE).await?;
             disk.sync_dir().await?;
         }
-        let mut places: Vec<(Place, u64)> = Vec::new();
+        let mut places: Vec<(PartitionId, u64)> = Vec::new();
         for name in names {
-            let Some((place, file)) = place_of(&name) else { continue };
+            let Some((place, file)) = parse_log_path(&name) else { continue };
             if places.last().is_none_or(|(last, _)| *last != place) {
                 places.push((place, 0));
             }
-            if let (Some(mark), Some((_, known))) = (mark_of(file), places.last_mut()) {
+            if let (Some(mark), Some((_, known))) = (parse_topic_marker(file), places.last_mut()) {
                 *known = mark;
             }
         }
         for (place, mark) in places {
             self.open(place, mark).await?;
         }
-        Ok(stopped)
+        Ok(clean_shutdown)
     }
 
     /// Creates and opens a new replica of a partition.
-    async fn begin(&self, place: Place, topic: &Topic) -> io::Result<Arc<Replica>> {
-        let mark = topic.mark();
+    async fn create(&self, place: PartitionId, topic: &Topic) -> io::Result<Arc<Replica>> {
+        let mark = topic.incarnation();
         if mark != 0 {
             let host = &self.common.host;
             let epoch = topic.first_epoch;
@@ -111,7 +111,10 @@ impl Replicas {
             // The marker file is empty and its name holds the id. Make it durable before the
             // directory has any other file.
             host.disk()
-                .open(&format!("log/{place}/{mark}{MARK}"), OpenMode::CreateIfMissing)
+                .open(
+                    &format!("log/{place}/{mark}{TOPIC_MARKER_SUFFIX}"),
+                    OpenMode::CreateIfMissing,
+                )
                 .await?;
             host.disk().sync_dir().await?;
         }
@@ -122,10 +125,10 @@ impl Replicas {
     /// name.
     async fn remove_deleted(&self, image: &Image) -> io::Result<()> {
         let mut removed = Vec::new();
-        for (replica, mark) in self.marked() {
+        for (replica, mark) in self.all_with_markers() {
             let place = &replica.place;
             let topic = image.topics.get(&place.topic);
-            if topic.is_some_and(|topic| topic.mark() == mark) {
+            if topic.is_some_and(|topic| topic.incarnation() == mark) {
                 continue;
             }
             if let Some(partitions) = self.all.lock().get_mut(&place.topic) {
@@ -137,36 +140,36 @@ impl Replicas {
             removed.push(place.to_string());
         }
         self.all.lock().retain(|_, partitions| !partitions.is_empty());
-        self.assign();
-        self.empty_gone().await?;
+        self.assign_fetchers();
+        self.empty_trash().await?;
         if removed.is_empty() {
             return Ok(());
         }
         let disk = self.common.host.disk();
         let names = disk.list("log/").await?;
-        let there: BTreeSet<&str> = names.iter().filter_map(|n| n.split('/').nth(1)).collect();
-        let removed = removed.iter().filter(|folder| there.contains(folder.as_str()));
+        let existing: BTreeSet<&str> = names.iter().filter_map(|n| n.split('/').nth(1)).collect();
+        let removed = removed.iter().filter(|dir| existing.contains(dir.as_str()));
         // Use reusable numbers as names, because a directory stays on disk after its files are
         // deleted.
-        for (number, folder) in removed.enumerate() {
+        for (number, dir) in removed.enumerate() {
             // Move the whole directory atomically and durably. A replica with only some of its
             // files would look corrupt.
-            disk.rename(&format!("log/{folder}/"), &format!("{GONE}{number}/")).await?;
+            disk.rename(&format!("log/{dir}/"), &format!("{TRASH_DIR}{number}/")).await?;
         }
         disk.sync_dir().await?;
-        self.empty_gone().await
+        self.empty_trash().await
     }
 
-    async fn empty_gone(&self) -> io::Result<()> {
+    async fn empty_trash(&self) -> io::Result<()> {
         let disk = self.common.host.disk();
-        for file in disk.list(GONE).await? {
+        for file in disk.list(TRASH_DIR).await? {
             disk.remove(&file).await?;
         }
         Ok(())
     }
 
     /// Applies the metadata `image` to all partitions. `before` is the previously applied image.
-    pub(crate) async fn follow(&self, before: &Image, image: &Image) -> io::Result<()> {
+    pub(crate) async fn apply_metadata(&self, before: &Image, image: &Image) -> io::Result<()> {
         let me = self.common.rules.me;
         if before.first_epoch != image.first_epoch {
             self.remove_deleted(image).await?;
@@ -181,39 +184,41 @@ impl Replicas {
                 if !state.replicas.contains(&me) {
                     continue;
                 }
-                let known_copy = self.get(name, number as i32);
-                let is_new = known_copy.is_none();
-                let replica = match known_copy {
+                let existing = self.get(name, number as i32);
+                let is_new = existing.is_none();
+                let replica = match existing {
                     Some(replica) => replica,
                     None => {
-                        let place = Place { topic: name.clone(), partition: number as u32 };
-                        self.begin(place, topic).await?
+                        let place = PartitionId { topic: name.clone(), partition: number as u32 };
+                        self.create(place, topic).await?
                     }
                 };
                 let before = known.filter(|_| !is_new).map(|known| &known.settings);
                 if before.map_or(!topic.settings.is_empty(), |before| *before != topic.settings) {
-                    replica.govern(&topic.settings, &self.own);
+                    replica.apply_settings(&topic.settings, &self.own);
                 }
-                let gone = state.replicas.iter().copied().filter(|id| !image.lives(*id));
-                replica.said(state, &gone.collect::<Vec<_>>()).await?;
-                self.followed.notify_waiters();
+                let fenced = state.replicas.iter().copied().filter(|id| !image.is_alive(*id));
+                replica.apply_metadata(state, &fenced.collect::<Vec<_>>()).await?;
+                self.metadata_applied.notify_waiters();
             }
         }
-        self.assign();
-        self.followed.notify_waiters();
+        self.assign_fetchers();
+        self.metadata_applied.notify_waiters();
         Ok(())
     }
 
     /// Completes the next time metadata has been applied to one or all partitions.
-    pub(crate) fn followed(&self) -> Notified<'_> {
-        self.followed.notified()
+    pub(crate) fn metadata_applied(&self) -> Notified<'_> {
+        self.metadata_applied.notified()
     }
 
     /// Assigns each followed partition to the fetcher for its leader.
-    fn assign(&self) {
+    fn assign_fetchers(&self) {
         let mut lists: BTreeMap<i32, Vec<(Arc<Replica>, i32)>> = BTreeMap::new();
         for replica in self.all() {
-            if let (Some(leader), epoch) = replica.see(|p| (p.follows(), p.epoch())) {
+            if let (Some(leader), epoch) =
+                replica.with_partition(|p| (p.followed_leader(), p.epoch()))
+            {
                 lists.entry(leader).or_default().push((replica, epoch));
             }
         }
@@ -224,7 +229,7 @@ impl Replicas {
                 .or_insert_with(|| Fetcher::start(&self.common, &self.own, *leader));
         }
         for (leader, fetcher) in &*fetchers {
-            fetcher.set(lists.remove(leader).unwrap_or_default());
+            fetcher.set_followed(lists.remove(leader).unwrap_or_default());
         }
     }
 
@@ -240,7 +245,7 @@ impl Replicas {
         for replica in self.all() {
             replica.retire().await;
         }
-        self.assign();
+        self.assign_fetchers();
     }
 
     /// Makes all logs durable and closes them.
@@ -252,18 +257,18 @@ impl Replicas {
 }
 
 /// Splits a path under `log/` into its partition and file name.
-fn place_of(name: &str) -> Option<(Place, &str)> {
-    let (folder, file) = name.strip_prefix("log/")?.split_once('/')?;
-    let (topic, partition) = folder.rsplit_once('-')?;
-    Some((Place::new(topic, partition.parse().ok()?), file))
+fn parse_log_path(name: &str) -> Option<(PartitionId, &str)> {
+    let (dir, file) = name.strip_prefix("log/")?.split_once('/')?;
+    let (topic, partition) = dir.rsplit_once('-')?;
+    Some((PartitionId::new(topic, partition.parse().ok()?), file))
 }
 
 /// The suffix of the marker file that identifies a directory's topic.
-const MARK: &str = ".topic";
+const TOPIC_MARKER_SUFFIX: &str = ".topic";
 
 /// Returns the topic's marker id if `file` is a marker file.
-fn mark_of(file: &str) -> Option<u64> {
-    file.strip_suffix(MARK)?.parse().ok()
+fn parse_topic_marker(file: &str) -> Option<u64> {
+    file.strip_suffix(TOPIC_MARKER_SUFFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -272,14 +277,18 @@ mod tests {
 
     #[test]
     fn log_paths_and_topic_markers_are_parsed() {
-        let place = place_of("log/a-b.c-12/00000000000000000000.log");
-        assert_eq!(place, Some((Place::new("a-b.c", 12), "00000000000000000000.log")));
+        let place = parse_log_path("log/a-b.c-12/00000000000000000000.log");
+        assert_eq!(place, Some((PartitionId::new("a-b.c", 12), "00000000000000000000.log")));
         assert_eq!(
-            (mark_of("17.topic"), mark_of("x.topic"), mark_of("17.log")),
+            (
+                parse_topic_marker("17.topic"),
+                parse_topic_marker("x.topic"),
+                parse_topic_marker("17.log")
+            ),
             (Some(17), None, None)
         );
         for other in ["log/x", "log/topic/0.log", "raft/t-1/0.log", "log/t-x/0.log"] {
-            assert_eq!(place_of(other), None, "{other}");
+            assert_eq!(parse_log_path(other), None, "{other}");
         }
     }
 }

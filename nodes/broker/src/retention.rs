@@ -17,37 +17,37 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Class, Disk, Mutex, OpenMode};
 
-use crate::log::Closed;
-use crate::place::Place;
-use crate::replica::{Common, Replica};
+use crate::log::ClosedSegment;
+use crate::place::PartitionId;
+use crate::replica::{Replica, ReplicaContext};
 
 /// The file that stores the segment ages.
-const FILE: &str = "log/ages";
-const BEGUN: &str = "log/ages.begun";
+const AGES_FILE: &str = "log/ages";
+const AGES_TEMP_FILE: &str = "log/ages.begun";
 
 /// The set of logs whose retention policy may delete segments.
 pub(crate) struct Retention {
-    every: Duration,
+    check_interval: Duration,
     /// The replicas to check. `None` until the first is registered and the retention task starts.
     watched: Mutex<Option<Vec<Weak<Replica>>>>,
 }
 
 impl Retention {
     /// Creates an empty set. Logs that are added later are checked at the given interval.
-    pub(crate) fn every(every: Duration) -> Retention {
-        Retention { every, watched: Mutex::default() }
+    pub(crate) fn with_check_interval(every: Duration) -> Retention {
+        Retention { check_interval: every, watched: Mutex::default() }
     }
 
     /// Registers a replica's log for retention checks. The first call starts the retention task.
-    pub(crate) fn watch(common: &Arc<Common>, replica: &Weak<Replica>) {
+    pub(crate) fn watch(common: &Arc<ReplicaContext>, replica: &Weak<Replica>) {
         let mut watched = common.retention.watched.lock();
-        let begins = watched.is_none();
+        let is_first = watched.is_none();
         let watched = watched.get_or_insert_default();
         if !watched.iter().any(|known| known.ptr_eq(replica)) {
             watched.push(replica.clone());
         }
-        if begins {
-            drop(common.thread.spawn("retention", look(common.clone())));
+        if is_first {
+            drop(common.thread.spawn("retention", enforce_retention(common.clone())));
         }
     }
 
@@ -59,32 +59,33 @@ impl Retention {
     }
 }
 
-async fn look(common: Arc<Common>) {
+async fn enforce_retention(common: Arc<ReplicaContext>) {
     let clock = common.host.clock();
     let disk = common.host.disk();
-    let mut ages = Ages::read(&disk).await;
-    let mut looked = clock.now();
+    let mut ages = SegmentAges::read(&disk).await;
+    let mut last_check = clock.now();
     loop {
-        clock.sleep(common.retention.every).await;
+        clock.sleep(common.retention.check_interval).await;
         let now = clock.now();
-        let passed = now.since(std::mem::replace(&mut looked, now));
-        let mut next = Ages::default();
+        let elapsed = now.since(std::mem::replace(&mut last_check, now));
+        let mut next = SegmentAges::default();
         for replica in common.retention.watched() {
             let policy = replica.log.policy();
             if !policy.deletes() {
                 continue;
             }
-            let (closed, bytes) = replica.log.closed();
-            let closed = next.older(&ages, passed, &replica.place, closed);
-            let below = match common.rules.plants.deleted_too_early {
+            let (closed, bytes) = replica.log.closed_segments();
+            let closed = next.advance(&ages, elapsed, &replica.place, closed);
+            let delete_limit = match common.rules.plants.deleted_too_early {
                 true => i64::MAX,
                 // A new leader may hold records that are not yet visible, so no consumer has read
                 // them.
-                false => replica.see(|p| p.visible().map_or(-1, |end| end.min(p.watermark()))),
+                false => replica
+                    .with_partition(|p| p.visible_end().map_or(-1, |end| end.min(p.watermark()))),
             };
-            if let Some(start) = policy.begins(&closed, bytes, below) {
+            if let Some(start) = policy.new_start_offset(&closed, bytes, delete_limit) {
                 // If deletion fails, the next check retries it.
-                let _ = replica.log.begin_at(start).await;
+                let _ = replica.log.advance_start(start).await;
             }
         }
         if next != ages {
@@ -97,21 +98,23 @@ async fn look(common: Arc<Common>) {
 /// The ages of closed segments, keyed by partition and segment salt. Offsets would be ambiguous,
 /// because a deleted and recreated topic reuses them for new segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Ages(BTreeMap<Place, BTreeMap<u32, Duration>>);
+struct SegmentAges(BTreeMap<PartitionId, BTreeMap<u32, Duration>>);
 
-impl Ages {
+impl SegmentAges {
     /// Records and returns the ages of a log's closed segments. Each is its age in `before` plus
     /// `elapsed`, or zero if the segment is new.
-    fn older(
+    fn advance(
         &mut self,
-        before: &Ages,
-        passed: Duration,
-        place: &Place,
-        closed: Vec<Closed>,
-    ) -> Vec<(Closed, Duration)> {
+        before: &SegmentAges,
+        elapsed: Duration,
+        place: &PartitionId,
+        closed: Vec<ClosedSegment>,
+    ) -> Vec<(ClosedSegment, Duration)> {
         let known = before.0.get(place);
-        let age = |segment: &Closed| {
-            known.and_then(|known| known.get(&segment.salt)).map_or(Duration::ZERO, |a| *a + passed)
+        let age = |segment: &ClosedSegment| {
+            known
+                .and_then(|known| known.get(&segment.salt))
+                .map_or(Duration::ZERO, |a| *a + elapsed)
         };
         let aged: Vec<_> = closed.into_iter().map(|segment| (segment, age(&segment))).collect();
         if !aged.is_empty() {
@@ -135,7 +138,7 @@ impl Ages {
         format!("{:08x}\n{lines}", crc32c::crc32c(lines.as_bytes()))
     }
 
-    fn decode(text: &str) -> Option<Ages> {
+    fn decode(text: &str) -> Option<SegmentAges> {
         let (sum, lines) = text.split_once('\n')?;
         if u32::from_str_radix(sum, 16).ok()? != crc32c::crc32c(lines.as_bytes()) {
             return None;
@@ -143,7 +146,7 @@ impl Ages {
         let mut all = BTreeMap::new();
         for line in lines.lines() {
             let mut words = line.split(' ');
-            let place = Place::new(words.next()?, words.next()?.parse().ok()?);
+            let place = PartitionId::new(words.next()?, words.next()?.parse().ok()?);
             let mut ages = BTreeMap::new();
             while let Some(salt) = words.next() {
                 let age = Duration::from_millis(words.next()?.parse().ok()?);
@@ -151,24 +154,24 @@ impl Ages {
             }
             all.insert(place, ages);
         }
-        Some(Ages(all))
+        Some(SegmentAges(all))
     }
 
-    async fn read(disk: &Disk) -> Ages {
+    async fn read(disk: &Disk) -> SegmentAges {
         let read = async {
-            let file = disk.open(FILE, OpenMode::Existing).await?;
+            let file = disk.open(AGES_FILE, OpenMode::Existing).await?;
             file.read_at(0, file.len().await?).await
         };
         let bytes = read.await.map(|bytes| bytes.to_bytes()).unwrap_or_default();
-        std::str::from_utf8(&bytes).ok().and_then(Ages::decode).unwrap_or_default()
+        std::str::from_utf8(&bytes).ok().and_then(SegmentAges::decode).unwrap_or_default()
     }
 
     async fn write(&self, disk: &Disk) -> io::Result<()> {
         let class = Class("log");
-        let file = disk.open(BEGUN, OpenMode::Fresh).await?;
+        let file = disk.open(AGES_TEMP_FILE, OpenMode::Fresh).await?;
         file.append(class, Bytes::from(self.encode()).into()).await?;
         file.sync(class).await?;
-        disk.rename(BEGUN, FILE).await?;
+        disk.rename(AGES_TEMP_FILE, AGES_FILE).await?;
         disk.sync_dir().await
     }
 }
@@ -179,45 +182,53 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn closed(base: i64) -> Closed {
-        Closed { base, end: base + 10, bytes: 100, salt: base as u32 }
+    fn closed(base: i64) -> ClosedSegment {
+        ClosedSegment { base, end: base + 10, bytes: 100, salt: base as u32 }
     }
 
     #[test]
     fn closed_segments_age_between_checks() {
-        let t = Place::new("t", 0);
-        let u = Place::new("u.v_w-x", 1);
-        let mut first = Ages::default();
-        let aged = first.older(&Ages::default(), SECOND, &t, vec![closed(0)]);
+        let t = PartitionId::new("t", 0);
+        let u = PartitionId::new("u.v_w-x", 1);
+        let mut first = SegmentAges::default();
+        let aged = first.advance(&SegmentAges::default(), SECOND, &t, vec![closed(0)]);
         assert_eq!(aged, [(closed(0), Duration::ZERO)]);
-        assert_eq!(first.older(&Ages::default(), SECOND, &u, Vec::new()), []);
-        let mut second = Ages::default();
-        let aged = second.older(&first, SECOND, &t, vec![closed(0), closed(10)]);
+        assert_eq!(first.advance(&SegmentAges::default(), SECOND, &u, Vec::new()), []);
+        let mut second = SegmentAges::default();
+        let aged = second.advance(&first, SECOND, &t, vec![closed(0), closed(10)]);
         assert_eq!(aged, [(closed(0), SECOND), (closed(10), Duration::ZERO)]);
-        second.older(&first, SECOND, &u, vec![closed(7)]);
-        assert_eq!(Ages::decode(&second.encode()), Some(second.clone()));
-        let anew = Closed { salt: 99, ..closed(0) };
-        let aged = Ages::default().older(&second, SECOND, &t, vec![anew]);
+        second.advance(&first, SECOND, &u, vec![closed(7)]);
+        assert_eq!(SegmentAges::decode(&second.encode()), Some(second.clone()));
+        let recreated = ClosedSegment { salt: 99, ..closed(0) };
+        let aged = SegmentAges::default().advance(&second, SECOND, &t, vec![recreated]);
         assert_eq!(
             aged,
-            [(anew, Duration::ZERO)],
+            [(recreated, Duration::ZERO)],
             "a recreated topic's segment starts at age zero"
         );
-        let mut third = Ages::default();
-        let aged = third.older(&second, SECOND / 2, &t, vec![closed(10)]);
+        let mut third = SegmentAges::default();
+        let aged = third.advance(&second, SECOND / 2, &t, vec![closed(10)]);
         assert_eq!(aged, [(closed(10), SECOND / 2)]);
         assert_eq!(third.0.len(), 1, "deleted segments are dropped");
     }
 
     #[test]
     fn truncated_or_corrupt_ages_file_is_ignored() {
-        let mut ages = Ages::default();
-        ages.older(&Ages::default(), SECOND, &Place::new("t", 3), vec![closed(0), closed(10)]);
+        let mut ages = SegmentAges::default();
+        ages.advance(
+            &SegmentAges::default(),
+            SECOND,
+            &PartitionId::new("t", 3),
+            vec![closed(0), closed(10)],
+        );
         let text = ages.encode();
         for cut in 0..text.len() {
-            assert_ne!(Ages::decode(&text[..cut]), Some(ages.clone()), "{cut}");
+            assert_ne!(SegmentAges::decode(&text[..cut]), Some(ages.clone()), "{cut}");
         }
-        assert_eq!(Ages::decode(&text.replace(" 10 ", " 11 ")), None);
-        assert_eq!(Ages::decode(&Ages::default().encode()), Some(Ages::default()));
+        assert_eq!(SegmentAges::decode(&text.replace(" 10 ", " 11 ")), None);
+        assert_eq!(
+            SegmentAges::decode(&SegmentAges::default().encode()),
+            Some(SegmentAges::default())
+        );
     }
 }

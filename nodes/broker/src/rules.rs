@@ -44,7 +44,7 @@ host::plants! {
 
 /// Replication settings shared by all partitions of a broker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct ReplicationRules {
     /// This broker's id.
     pub(crate) me: i32,
     /// The minimum ISR size for acks=all. Each partition caps it at its replica count.
@@ -52,9 +52,9 @@ pub(crate) struct Rules {
     /// How long a follower may lag before it is removed from the ISR.
     pub(crate) lag_max: Duration,
     /// Whether the high watermark stops advancing while the ISR is smaller than `min_isr`.
-    pub(crate) strict: bool,
+    pub(crate) strict_min_isr: bool,
     /// Whether a new leader takes its high watermark from the metadata.
-    pub(crate) from_metadata: bool,
+    pub(crate) watermark_from_metadata: bool,
     /// Whether acks=all waits for two replicas besides the leader.
     pub(crate) two_without_self: bool,
     /// Whether a produce request is registered as waiting only after followers can fetch its
@@ -63,14 +63,14 @@ pub(crate) struct Rules {
     pub(crate) plants: Plants,
 }
 
-impl Rules {
-    pub(crate) fn of(host: &Host, me: i32, own: &Own) -> Rules {
-        Rules {
+impl ReplicationRules {
+    pub(crate) fn new(host: &Host, me: i32, own: &Own) -> ReplicationRules {
+        ReplicationRules {
             me,
             min_isr: own.min_insync_replicas as usize,
             lag_max: own.replica_lag_max,
-            strict: own.unclean_stop == UncleanStop::Distrusted,
-            from_metadata: own.watermark_from == WatermarkFrom::Metadata,
+            strict_min_isr: own.unclean_stop == UncleanStop::Distrusted,
+            watermark_from_metadata: own.watermark_from == WatermarkFrom::Metadata,
             two_without_self: own.quorum == Quorum::TwoWithoutSelf,
             register_after: own.register == Register::After,
             plants: Plants::of(host),

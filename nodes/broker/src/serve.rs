@@ -21,8 +21,8 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use tokio::sync::Notify;
 
 use crate::api;
-use crate::control::{Ask, PartitionState, Told};
-use crate::place::Place;
+use crate::control::{ControllerRequest, ControllerResponse, PartitionState};
+use crate::place::PartitionId;
 use crate::replica::Replica;
 use crate::server::Broker;
 use crate::wire::{self, Request, RequestKind as Kind};
@@ -30,7 +30,7 @@ use crate::wire::{self, Request, RequestKind as Kind};
 pub(crate) use produce::Produce;
 
 /// The maximum time that a request waits for a partition that this broker is about to lead.
-const OPENING: Duration = Duration::from_secs(1);
+const PARTITION_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client of a connection.
 pub(crate) struct Caller {
@@ -41,7 +41,7 @@ pub(crate) struct Caller {
 }
 
 /// A request that is queued for its response.
-pub(crate) enum Turn {
+pub(crate) enum QueuedRequest {
     /// A produce request whose records have been appended.
     Produce(Produce),
     /// A request that has not been processed yet.
@@ -51,9 +51,9 @@ pub(crate) enum Turn {
 }
 
 /// The outcome of the first step of handling a request.
-pub(crate) enum Entry {
+pub(crate) enum RequestAction {
     /// Queue the request for its response.
-    Turn(Box<Turn>),
+    Queue(Box<QueuedRequest>),
     /// The request needs no response.
     Done,
     /// Close the connection without a response.
@@ -61,18 +61,18 @@ pub(crate) enum Entry {
 }
 
 /// An encoded response and its message class, if the request has a response.
-pub(crate) type Answer = io::Result<Option<(Class, Chunks)>>;
+pub(crate) type HandlerResult = io::Result<Option<(Class, Chunks)>>;
 
 /// Returns the kind of CPU work that parsing `frame` is charged as. Fetch requests have a separate
 /// cost.
-pub(crate) fn work_of(frame: &Chunks) -> &'static str {
+pub(crate) fn work_kind(frame: &Chunks) -> &'static str {
     // A request starts with its API key.
-    let fetches = frame.parts().next().is_some_and(|head| head.starts_with(&[0, 1]));
-    if fetches { "fetch_request" } else { "request" }
+    let is_fetch = frame.parts().next().is_some_and(|head| head.starts_with(&[0, 1]));
+    if is_fetch { "fetch_request" } else { "request" }
 }
 
 /// Whether `name` is a valid client software name by Kafka's rule.
-fn is_software(name: &str) -> bool {
+fn is_valid_software_name(name: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let outer = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
     outer(name.chars().next()) && outer(name.chars().last()) && name.chars().all(inner)
@@ -80,11 +80,11 @@ fn is_software(name: &str) -> bool {
 
 /// Returns this broker's replica of a partition. The error is retriable, because the client's
 /// metadata may be newer than the broker's.
-fn find(broker: &Broker, topic: &str, partition: i32) -> Result<Arc<Replica>, Kafka> {
+fn find_replica(broker: &Broker, topic: &str, partition: i32) -> Result<Arc<Replica>, Kafka> {
     if let Some(replica) = broker.replicas.get(topic, partition) {
         return Ok(replica);
     }
-    let image = broker.control.metadata().whole();
+    let image = broker.control.metadata().full_image();
     let known = u32::try_from(partition).is_ok_and(|p| image.partition(topic, p).is_some());
     Err(if known { Kafka::NotLeaderOrFollower } else { Kafka::UnknownTopicOrPartition })
 }
@@ -96,34 +96,34 @@ async fn find_leader(
     broker: &Broker,
     topic: &str,
     partition: i32,
-    until: Mono,
+    deadline: Mono,
 ) -> Result<Arc<Replica>, Kafka> {
     let replicas = &broker.replicas;
     let leads = || {
         let replica = replicas.get(topic, partition);
-        replica.filter(|replica| replica.see(|partition| partition.leads()))
+        replica.filter(|replica| replica.with_partition(|partition| partition.is_leader()))
     };
     // A broker that polls for leadership changes does not wait.
-    let is_told = broker.own.discovery_interval.is_zero();
-    let about_to = || {
-        let image = broker.control.metadata().whole();
+    let gets_pushed_updates = broker.own.discovery_interval.is_zero();
+    let may_lead_soon = || {
+        let image = broker.control.metadata().full_image();
         let number = u32::try_from(partition).unwrap_or(u32::MAX);
         let leader = |partition: &PartitionState| partition.leader == replicas.common.rules.me;
-        is_told
+        gets_pushed_updates
             && (!image.topics.contains_key(topic)
                 || image.partition(topic, number).is_some_and(leader))
     };
     let clock = broker.host.clock();
     loop {
-        let followed = replicas.followed();
+        let applied = replicas.metadata_applied();
         if let Some(replica) = leads() {
             return Ok(replica);
         }
-        let left = until.since(clock.now());
-        if left.is_zero() || !about_to() {
-            return find(broker, topic, partition);
+        let left = deadline.since(clock.now());
+        if left.is_zero() || !may_lead_soon() {
+            return find_replica(broker, topic, partition);
         }
-        let _ = clock.within(left, followed).await;
+        let _ = clock.within(left, applied).await;
     }
 }
 
@@ -131,53 +131,60 @@ async fn find_leader(
 /// the local replicas are removed. Otherwise they could acknowledge records after the deletion.
 async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let names = request.topic_names.clone();
-    let is_meant =
+    let is_requested =
         |replica: &Arc<Replica>| names.iter().any(|name| ***name == *replica.place.topic);
-    let copies: Vec<Arc<Replica>> = broker.replicas.all().into_iter().filter(is_meant).collect();
-    let answer = broker.control.delete_topics(request).await;
+    let replicas: Vec<Arc<Replica>> =
+        broker.replicas.all().into_iter().filter(is_requested).collect();
+    let response = broker.control.delete_topics(request).await;
     let clock = broker.host.clock();
-    let until = clock.now() + OPENING;
+    let deadline = clock.now() + PARTITION_OPEN_TIMEOUT;
     let lingers = |copy: &Arc<Replica>| {
-        let Place { topic, partition } = &copy.place;
-        let there = broker.replicas.get(topic, *partition as i32);
-        let deleted = !broker.control.metadata().whole().topics.contains_key(topic);
-        deleted && there.is_some_and(|there| Arc::ptr_eq(&there, copy))
+        let PartitionId { topic, partition } = &copy.place;
+        let current = broker.replicas.get(topic, *partition as i32);
+        let deleted = !broker.control.metadata().full_image().topics.contains_key(topic);
+        deleted && current.is_some_and(|current| Arc::ptr_eq(&current, copy))
     };
     loop {
-        let followed = broker.replicas.followed();
-        let left = until.since(clock.now());
-        if left.is_zero() || !copies.iter().any(lingers) {
-            return answer;
+        let applied = broker.replicas.metadata_applied();
+        let left = deadline.since(clock.now());
+        if left.is_zero() || !replicas.iter().any(lingers) {
+            return response;
         }
-        let _ = clock.within(left, followed).await;
+        let _ = clock.within(left, applied).await;
     }
 }
 
 /// Runs the first step of handling a request, which appends the records of a Produce.
-pub(crate) async fn enter(broker: &Arc<Broker>, thread: &Thread, request: Request) -> Entry {
+pub(crate) async fn begin_request(
+    broker: &Arc<Broker>,
+    thread: &Thread,
+    request: Request,
+) -> RequestAction {
     let version = request.version;
     let correlation = request.correlation;
     match request.body {
-        Kind::Produce(body) => produce::enter(broker, thread, (version, correlation), body).await,
-        body => Entry::Turn(Box::new(Turn::Serve(Request { body, ..request }))),
+        Kind::Produce(body) => {
+            produce::append_request(broker, thread, (version, correlation), body).await
+        }
+        body => RequestAction::Queue(Box::new(QueuedRequest::Serve(Request { body, ..request }))),
     }
 }
 
 /// Builds the response to the next queued request.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     broker: &Arc<Broker>,
     thread: &Thread,
-    turn: Turn,
+    queued: QueuedRequest,
     caller: &Caller,
-) -> Answer {
-    match turn {
-        Turn::Produce(produce) => produce.answer(broker, thread).await,
-        Turn::Serve(request) => serve(broker, request, caller).await,
-        Turn::Ready(class, frame) => Ok(Some((class, frame))),
+) -> HandlerResult {
+    match queued {
+        QueuedRequest::Produce(produce) => produce.respond(broker, thread).await,
+        QueuedRequest::Serve(request) => serve(broker, request, caller).await,
+        QueuedRequest::Ready(class, frame) => Ok(Some((class, frame))),
     }
 }
 
-async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answer {
+async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> HandlerResult {
     let Request { api, version, correlation, body, client } = request;
     let class = api::class_of(api as i16);
     let control = &broker.control;
@@ -189,8 +196,8 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
     /// Handles a request that only the controller can serve.
     macro_rules! ask {
         ($ask:ident $told:ident $body:expr) => {
-            match control.serve(Ask::$ask($body)).await {
-                Told::$told(told) => say!(told),
+            match control.serve(ControllerRequest::$ask($body)).await {
+                ControllerResponse::$told(told) => say!(told),
                 _ => Err(io::ErrorKind::InvalidData.into()),
             }
         };
@@ -200,13 +207,13 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
             return fetch::fetch(broker, (version, correlation), body, &caller.signal).await;
         }
         Kind::ListOffsets(body) => say!(offsets::list(broker, body, version).await),
-        Kind::OffsetForLeaderEpoch(body) => say!(offsets::epoch_ends(broker, body)),
+        Kind::OffsetForLeaderEpoch(body) => say!(offsets::epoch_end_offsets(broker, body)),
         Kind::ApiVersions(body) => {
-            let said = version < 3 || is_software(&body.client_software_name);
-            let error = if said { 0 } else { Kafka::InvalidRequest.code() };
+            let valid = version < 3 || is_valid_software_name(&body.client_software_name);
+            let error = if valid { 0 } else { Kafka::InvalidRequest.code() };
             say!(wire::api_versions(error))
         }
-        Kind::FindCoordinator(body) => say!(groups::coordinator(broker, &body, version)),
+        Kind::FindCoordinator(body) => say!(groups::find_coordinator(broker, &body, version)),
         Kind::JoinGroup(body) => {
             say!(groups::join(broker, caller, (body, client), version).await)
         }
@@ -217,8 +224,8 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
         Kind::ListGroups(body) => say!(groups::list(broker, body, version).await),
         Kind::DeleteGroups(body) => say!(groups::delete(broker, body).await),
         Kind::OffsetCommit(body) => say!(commits::commit(broker, body).await),
-        Kind::OffsetFetch(body) => say!(commits::reached(broker, body, version).await),
-        Kind::OffsetDelete(body) => say!(commits::forget(broker, body).await),
+        Kind::OffsetFetch(body) => say!(commits::fetch_offsets(broker, body, version).await),
+        Kind::OffsetDelete(body) => say!(commits::delete_offsets(broker, body).await),
         Kind::DeleteTopics(body) => say!(delete_topics(broker, body).await),
         Kind::CreatePartitions(body) => say!(control.create_partitions(body).await),
         Kind::DeleteRecords(body) => say!(records::delete(broker, body).await),
@@ -226,13 +233,13 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
         Kind::AlterConfigs(body) => say!(control.alter_configs(body).await),
         Kind::IncrementalAlterConfigs(body) => say!(control.incremental_alter_configs(body).await),
         Kind::DescribeCluster(body) => say!(control.describe_cluster(body)),
-        Kind::Metadata(body) => say!(control.metadata_of(body, version).await),
+        Kind::Metadata(body) => say!(control.handle_metadata(body, version).await),
         Kind::CreateTopics(body) => say!(control.create_topics(body).await),
         Kind::InitProducerId(body) => say!(control.init_producer_id(body).await),
-        Kind::AlterPartition(body) => ask!(Alter Altered body),
-        Kind::BrokerRegistration(body) => ask!(Register Registered body),
+        Kind::AlterPartition(body) => ask!(AlterPartition AlterPartition body),
+        Kind::BrokerRegistration(body) => ask!(Register Register body),
         Kind::BrokerHeartbeat(body) => ask!(Heartbeat Heartbeat body),
-        Kind::AllocateProducerIds(body) => ask!(Ids Ids body),
+        Kind::AllocateProducerIds(body) => ask!(AllocateProducerIds AllocateProducerIds body),
         // Produce is handled in `begin_request`.
         Kind::Produce(_) => Err(io::ErrorKind::InvalidInput.into()),
     };

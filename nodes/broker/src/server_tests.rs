@@ -26,9 +26,9 @@ use kafka_protocol::messages::{
 
 use super::*;
 use crate::batch::{Codec, Record, encode};
-use crate::wire::{Fetching, Produced, ProducedTopic, text, topic_name};
+use crate::wire::{ProducedTopic, ZeroCopyFetch, ZeroCopyProduce, text, topic_name};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a broker, runs `work` with a connection to it, and returns the result.
 fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
@@ -55,27 +55,32 @@ fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     machine.host().thread("test").spawn("test", async move {
         let thread = host.thread("test");
         let channel = loop {
-            match Channel::dial(&host, &thread, &client_addr, "test", PATIENCE).await {
+            match Channel::connect(&host, &thread, &client_addr, "test", TIMEOUT).await {
                 Ok(channel) => break channel,
                 Err(_) => host.clock().sleep(Duration::from_millis(10)).await,
             }
         };
         let _ = tx.send(work(channel).await);
     });
-    let out = rx.recv_timeout(PATIENCE).expect("the test should finish before the timeout");
+    let out = rx.recv_timeout(TIMEOUT).expect("the test should finish before the timeout");
     machine.shutdown();
     let _ = std::fs::remove_dir_all(dir);
     out
 }
 
-async fn create(channel: &Channel, name: &str, partitions: i32, copies: i16) -> (i16, String) {
+async fn create(
+    channel: &Channel,
+    name: &str,
+    partitions: i32,
+    replication_factor: i16,
+) -> (i16, String) {
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(partitions)
-        .with_replication_factor(copies);
-    let asked = CreateTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![topic]);
-    let told = channel.call(4, &asked).await.unwrap().topics.remove(0);
-    (told.error_code, told.error_message.map(|why| why.to_string()).unwrap_or_default())
+        .with_replication_factor(replication_factor);
+    let request = CreateTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![topic]);
+    let response = channel.call(4, &request).await.unwrap().topics.remove(0);
+    (response.error_code, response.error_message.map(|why| why.to_string()).unwrap_or_default())
 }
 
 async fn produce(channel: &Channel, name: &str, batch: Bytes) -> PartitionProduceResponse {
@@ -89,12 +94,12 @@ async fn produce_as(
     batch: Bytes,
 ) -> PartitionProduceResponse {
     let topics = vec![ProducedTopic { name: text(name), partitions: vec![(0, batch)] }];
-    let produced = Produced { acks: -1, timeout_ms: 10_000, topics };
-    let told = channel.call(version, &produced).await.unwrap();
-    told.responses[0].partition_responses[0].clone()
+    let produced = ZeroCopyProduce { acks: -1, timeout_ms: 10_000, topics };
+    let response = channel.call(version, &produced).await.unwrap();
+    response.responses[0].partition_responses[0].clone()
 }
 
-fn one(codec: Codec) -> Bytes {
+fn single_record_batch(codec: Codec) -> Bytes {
     encode(&[Record { value: Some(vec![b'v'; 100].into()), ..Record::default() }], codec, None)
 }
 
@@ -104,25 +109,33 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
         for number in 0..10 {
             let name = format!("new-{number}");
             assert_eq!(create(&channel, &name, 3, 1).await, (0, String::new()));
-            assert_eq!(produce(&channel, &name, one(Codec::None)).await.error_code, 0, "{name}");
+            assert_eq!(
+                produce(&channel, &name, single_record_batch(Codec::None)).await.error_code,
+                0,
+                "{name}"
+            );
         }
         // A 64 MiB batch with a matching length field.
         let mut long = vec![0; 64 << 20];
         long[8..12].copy_from_slice(&((64 << 20) - 12i32).to_be_bytes());
         long[16] = 2;
-        let told = produce(&channel, "new-0", long.into()).await;
-        assert_eq!((told.error_code, told.base_offset), (10, -1));
-        let why = told.error_message.unwrap();
+        let response = produce(&channel, "new-0", long.into()).await;
+        assert_eq!((response.error_code, response.base_offset), (10, -1));
+        let why = response.error_message.unwrap();
         assert!(why.contains("67108864") && why.contains("1048588"), "{why}");
-        let told = produce(&channel, "new-0", one(Codec::None)).await;
-        assert_eq!((told.error_code, told.base_offset), (0, 1), "the connection is still usable");
+        let response = produce(&channel, "new-0", single_record_batch(Codec::None)).await;
+        assert_eq!(
+            (response.error_code, response.base_offset),
+            (0, 1),
+            "the connection is still usable"
+        );
     });
 }
 
 /// Produces one record and returns the error code and base offset.
-async fn next(channel: &Channel) -> (i16, i64) {
-    let told = produce(channel, "t", one(Codec::None)).await;
-    (told.error_code, told.base_offset)
+async fn produce_one(channel: &Channel) -> (i16, i64) {
+    let response = produce(channel, "t", single_record_batch(Codec::None)).await;
+    (response.error_code, response.base_offset)
 }
 
 #[test]
@@ -130,12 +143,15 @@ fn recreated_topic_starts_empty() {
     with_broker("deleted", |channel| async move {
         for _ in 0..3 {
             assert_eq!(create(&channel, "t", 2, 1).await, (0, String::new()));
-            assert_eq!([next(&channel).await, next(&channel).await], [(0, 0), (0, 1)]);
+            assert_eq!(
+                [produce_one(&channel).await, produce_one(&channel).await],
+                [(0, 0), (0, 1)]
+            );
             let names = vec![topic_name("t")];
-            let asked = DeleteTopicsRequest::default().with_topic_names(names);
-            let told = channel.call(5, &asked.with_timeout_ms(10_000)).await.unwrap();
-            assert_eq!(told.responses[0].error_code, 0);
-            assert_eq!(next(&channel).await, (3, -1), "UNKNOWN_TOPIC_OR_PARTITION");
+            let request = DeleteTopicsRequest::default().with_topic_names(names);
+            let response = channel.call(5, &request.with_timeout_ms(10_000)).await.unwrap();
+            assert_eq!(response.responses[0].error_code, 0);
+            assert_eq!(produce_one(&channel).await, (3, -1), "UNKNOWN_TOPIC_OR_PARTITION");
         }
     });
 }
@@ -152,12 +168,12 @@ fn log_failure_includes_recovery_advice() {
         (InvalidData, 1, "its end; restore the file from a backup"),
         (StorageFull, 1, "its end; fix the disk"),
     ];
-    for (kind, brokers, words) in cases {
-        let told = advise(&io::Error::new(kind, "its end"), brokers).to_string();
-        assert!(told.starts_with(words), "{told}");
+    for (kind, brokers, expected) in cases {
+        let message = with_recovery_advice(&io::Error::new(kind, "its end"), brokers).to_string();
+        assert!(message.starts_with(expected), "{message}");
     }
-    let told = advise(&io::Error::new(Unsupported, "run that version"), 3);
-    assert_eq!(told.to_string(), "run that version", "a version error gets no disk advice");
+    let message = with_recovery_advice(&io::Error::new(Unsupported, "run that version"), 3);
+    assert_eq!(message.to_string(), "run that version", "a version error gets no disk advice");
 }
 
 #[test]
@@ -171,9 +187,9 @@ fn create_topics_errors_explain_the_cause() {
             ("u", 1, 2, 38, "replication factor 2 exceeds the number of brokers (1)"),
             ("u", 1, 0, 38, "the replication factor must be at least 1"),
         ];
-        for (name, partitions, copies, code, words) in cases {
-            let told = create(&channel, name, partitions, copies).await;
-            assert!(told.0 == code && told.1.contains(words), "{told:?}");
+        for (name, partitions, replication_factor, code, expected) in cases {
+            let response = create(&channel, name, partitions, replication_factor).await;
+            assert!(response.0 == code && response.1.contains(expected), "{response:?}");
         }
     });
 }
@@ -182,11 +198,12 @@ fn create_topics_errors_explain_the_cause() {
 fn unsupported_and_unknown_cases_match_kafka() {
     with_broker("codes", |channel| async move {
         create(&channel, "t", 1, 1).await;
-        produce(&channel, "t", one(Codec::None)).await;
+        produce(&channel, "t", single_record_batch(Codec::None)).await;
         // Produce versions before 7 must not send zstd batches.
         for (version, code) in [(6, 76), (7, 0)] {
-            let told = produce_as(version, &channel, "t", one(Codec::Zstd)).await;
-            assert_eq!(told.error_code, code, "version {version}");
+            let response =
+                produce_as(version, &channel, "t", single_record_batch(Codec::Zstd)).await;
+            assert_eq!(response.error_code, code, "version {version}");
         }
 
         // Query the end offset of the current epoch and of epochs that never existed.
@@ -196,9 +213,9 @@ fn unsupported_and_unknown_cases_match_kafka() {
             let part = part.with_partition(0).with_current_leader_epoch(-1);
             let topic = OffsetForLeaderTopic::default().with_topic(topic_name("t"));
             let topics = vec![topic.with_partitions(vec![part])];
-            let asked = OffsetForLeaderEpochRequest::default().with_topics(topics);
-            let told = channel.call(3, &asked.with_replica_id((-1).into())).await.unwrap();
-            let part = &told.topics[0].partitions[0];
+            let request = OffsetForLeaderEpochRequest::default().with_topics(topics);
+            let response = channel.call(3, &request.with_replica_id((-1).into())).await.unwrap();
+            let part = &response.topics[0].partitions[0];
             ends.push((part.error_code, part.leader_epoch, part.end_offset));
         }
         assert_eq!(ends, [(0, 0, 2), (0, -1, -1), (0, -1, -1), (0, -1, -1)]);
@@ -210,25 +227,25 @@ fn unsupported_and_unknown_cases_match_kafka() {
             let part = FetchPartition::default().with_fetch_offset(offset);
             let part = part.with_partition_max_bytes(1 << 20);
             let topic = FetchTopic::default().with_topic(topic_name("t"));
-            let asked = FetchRequest::default()
+            let request = FetchRequest::default()
                 .with_replica_id((-1).into())
                 .with_max_bytes(1 << 20)
                 .with_topics(vec![topic.with_partitions(vec![part])]);
-            let told = channel.call(version, &Fetching(asked)).await.unwrap();
-            let part = &told.topics[0].partitions[0];
+            let response = channel.call(version, &ZeroCopyFetch(request)).await.unwrap();
+            let part = &response.topics[0].partitions[0];
             found.push((part.error, part.watermark, !part.records.is_empty()));
         }
         assert_eq!(found, [(0, 2, true), (76, -1, false), (0, 2, true)]);
 
         // This broker coordinates groups. A request for a transaction coordinator fails
         // immediately.
-        let asked =
+        let request =
             |kind: i8| FindCoordinatorRequest::default().with_key(text("x")).with_key_type(kind);
-        let told = channel.call(2, &asked(0)).await.unwrap();
-        assert_eq!((told.error_code, told.node_id.0, &*told.host), (0, 1, "127.0.0.1"));
-        let told = channel.call(2, &asked(1)).await.unwrap();
-        let why = told.error_message.unwrap();
-        assert_eq!((told.error_code, &*why), (53, "this broker has no transactions"));
+        let response = channel.call(2, &request(0)).await.unwrap();
+        assert_eq!((response.error_code, response.node_id.0, &*response.host), (0, 1, "127.0.0.1"));
+        let response = channel.call(2, &request(1)).await.unwrap();
+        let why = response.error_message.unwrap();
+        assert_eq!((response.error_code, &*why), (53, "this broker has no transactions"));
     });
 }
 
@@ -237,38 +254,38 @@ fn delete_records_is_limited_by_high_watermark() {
     with_broker("deletes", |channel| async move {
         create(&channel, "t", 1, 1).await;
         for _ in 0..3 {
-            produce(&channel, "t", one(Codec::None)).await;
+            produce(&channel, "t", single_record_batch(Codec::None)).await;
         }
-        let mut told = Vec::new();
+        let mut results = Vec::new();
         // -1 means the high watermark.
         for offset in [2, 1, 4, -2, -1] {
             let part = DeleteRecordsPartition::default().with_offset(offset);
             let topic = DeleteRecordsTopic::default().with_name(topic_name("t"));
-            let asked = DeleteRecordsRequest::default().with_timeout_ms(10_000);
-            let asked = asked.with_topics(vec![topic.with_partitions(vec![part])]);
-            let answer = channel.call(1, &asked).await.unwrap();
-            let part = &answer.topics[0].partitions[0];
-            told.push((part.error_code, part.low_watermark));
+            let request = DeleteRecordsRequest::default().with_timeout_ms(10_000);
+            let request = request.with_topics(vec![topic.with_partitions(vec![part])]);
+            let response = channel.call(1, &request).await.unwrap();
+            let part = &response.topics[0].partitions[0];
+            results.push((part.error_code, part.low_watermark));
         }
-        assert_eq!(told, [(0, 2), (0, 2), (1, -1), (1, -1), (0, 3)]);
+        assert_eq!(results, [(0, 2), (0, 2), (1, -1), (1, -1), (0, 3)]);
 
         let part = ListOffsetsPartition::default().with_timestamp(-2);
         let topic = ListOffsetsTopic::default().with_name(topic_name("t"));
-        let asked = ListOffsetsRequest::default().with_replica_id((-1).into());
-        let asked = asked.with_topics(vec![topic.with_partitions(vec![part])]);
-        let answer = channel.call(1, &asked).await.unwrap();
-        assert_eq!(answer.topics[0].partitions[0].offset, 3);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into());
+        let request = request.with_topics(vec![topic.with_partitions(vec![part])]);
+        let response = channel.call(1, &request).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].offset, 3);
 
-        let next = produce(&channel, "t", one(Codec::None)).await;
+        let next = produce(&channel, "t", single_record_batch(Codec::None)).await;
         assert_eq!((next.base_offset, next.log_start_offset), (3, 3));
         for (offset, code) in [(2, 1), (3, 0)] {
             let part = FetchPartition::default().with_fetch_offset(offset);
             let topic = FetchTopic::default().with_topic(topic_name("t"));
             let topic = topic.with_partitions(vec![part.with_partition_max_bytes(1 << 20)]);
-            let asked = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-            let asked = Fetching(asked.with_replica_id((-1).into()));
-            let answer = channel.call(9, &asked).await.unwrap();
-            assert_eq!(answer.topics[0].partitions[0].error, code, "{offset}");
+            let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
+            let request = ZeroCopyFetch(request.with_replica_id((-1).into()));
+            let response = channel.call(9, &request).await.unwrap();
+            assert_eq!(response.topics[0].partitions[0].error, code, "{offset}");
         }
     });
 }

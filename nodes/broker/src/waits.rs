@@ -16,40 +16,40 @@ use tokio::sync::Notify;
 
 /// The outcome of a produce request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum WaitOutcome {
     /// The requested `acks` level was met.
     Done,
     /// This broker lost leadership.
-    Lost,
+    LeadershipLost,
 }
 
 /// A produce request that is waiting on one or more partitions.
 #[derive(Debug, Default)]
-pub(crate) struct Pending {
+pub(crate) struct PendingProduce {
     state: Mutex<State>,
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    fates: Vec<Option<Fate>>,
-    left: usize,
+    outcomes: Vec<Option<WaitOutcome>>,
+    remaining: usize,
 }
 
-impl Pending {
+impl PendingProduce {
     /// Creates a request that waits on `parts` partitions.
-    pub(crate) fn new(parts: usize) -> Arc<Pending> {
-        let state = Mutex::new(State { fates: vec![None; parts], left: parts });
-        Arc::new(Pending { state, changed: Notify::new() })
+    pub(crate) fn new(parts: usize) -> Arc<PendingProduce> {
+        let state = Mutex::new(State { outcomes: vec![None; parts], remaining: parts });
+        Arc::new(PendingProduce { state, changed: Notify::new() })
     }
 
     /// Sets the outcome of one partition, unless it already has one.
-    pub(crate) fn settle(&self, part: usize, fate: Fate) {
+    pub(crate) fn settle(&self, part: usize, outcome: WaitOutcome) {
         let mut state = self.state.lock();
-        if state.fates[part].is_none() {
-            state.fates[part] = Some(fate);
-            state.left -= 1;
-            if state.left == 0 {
+        if state.outcomes[part].is_none() {
+            state.outcomes[part] = Some(outcome);
+            state.remaining -= 1;
+            if state.remaining == 0 {
                 drop(state);
                 self.changed.notify_one();
             }
@@ -57,13 +57,13 @@ impl Pending {
     }
 
     /// The outcome of one partition, or `None` if it is still waiting.
-    pub(crate) fn fate(&self, part: usize) -> Option<Fate> {
-        self.state.lock().fates[part]
+    pub(crate) fn outcome(&self, part: usize) -> Option<WaitOutcome> {
+        self.state.lock().outcomes[part]
     }
 
     /// Whether every partition has an outcome.
     pub(crate) fn is_settled(&self) -> bool {
-        self.state.lock().left == 0
+        self.state.lock().remaining == 0
     }
 
     /// Completes once every partition has an outcome.
@@ -76,28 +76,28 @@ impl Pending {
 
 /// The condition that a produce request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Until {
+pub(crate) enum WaitCondition {
     /// The records are durable on this broker.
     Durable,
     /// The records are also replicated to the followers.
     Replicated,
     /// The records are replicated, and `needed` followers have acknowledged them since the waiter
     /// was registered.
-    Heard {
+    Acknowledged {
         /// The number of acknowledgements required.
         needed: u32,
         /// Whether only acknowledgements from the ISR count.
-        in_sync: bool,
+        isr_only: bool,
     },
 }
 
 #[derive(Debug)]
 struct Waiter {
-    until: Until,
-    pending: Arc<Pending>,
+    condition: WaitCondition,
+    pending: Arc<PendingProduce>,
     part: usize,
     /// The number of followers that have acknowledged since the waiter was registered.
-    heard: u32,
+    acks: u32,
 }
 
 #[derive(Debug)]
@@ -109,104 +109,114 @@ struct Watcher {
 }
 
 /// Identifies a waiter within a partition: the end offset that it waits for, and a sequence number.
-pub(crate) type Name = (i64, u64);
+pub(crate) type WaiterKey = (i64, u64);
 
 /// The produce and fetch requests that are waiting on one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     next: u64,
-    waiters: BTreeMap<Name, Waiter>,
+    waiters: BTreeMap<WaiterKey, Waiter>,
     /// Waiters that are not registered yet, although followers can already fetch their records.
-    unnoted: BTreeMap<Name, ()>,
+    unregistered: BTreeMap<WaiterKey, ()>,
     watchers: Vec<Watcher>,
 }
 
 impl Waits {
     /// Registers a waiter for the records before offset `end`.
-    pub(crate) fn note(
+    pub(crate) fn register(
         &mut self,
         end: i64,
-        until: Until,
-        pending: &Arc<Pending>,
+        condition: WaitCondition,
+        pending: &Arc<PendingProduce>,
         part: usize,
-    ) -> Name {
+    ) -> WaiterKey {
         self.next += 1;
-        self.insert((end, self.next), until, pending, part);
+        self.insert((end, self.next), condition, pending, part);
         (end, self.next)
     }
 
-    fn insert(&mut self, name: Name, until: Until, pending: &Arc<Pending>, part: usize) {
+    fn insert(
+        &mut self,
+        key: WaiterKey,
+        condition: WaitCondition,
+        pending: &Arc<PendingProduce>,
+        part: usize,
+    ) {
         let pending = pending.clone();
-        let heard = 0;
-        self.waiters.insert(name, Waiter { until, pending, part, heard });
+        let acks = 0;
+        self.waiters.insert(key, Waiter { condition, pending, part, acks });
     }
 
     /// Reserves a key for records that end at `end` and that followers can already fetch. The
     /// waiter is registered later.
-    pub(crate) fn expose(&mut self, end: i64) -> Name {
+    pub(crate) fn reserve(&mut self, end: i64) -> WaiterKey {
         self.next += 1;
-        self.unnoted.insert((end, self.next), ());
+        self.unregistered.insert((end, self.next), ());
         (end, self.next)
     }
 
     /// Registers the waiter for a reserved key, unless it was cancelled.
-    pub(crate) fn note_exposed(
+    pub(crate) fn register_reserved(
         &mut self,
-        name: Name,
-        until: Until,
-        pending: &Arc<Pending>,
+        key: WaiterKey,
+        condition: WaitCondition,
+        pending: &Arc<PendingProduce>,
         part: usize,
     ) {
-        if self.unnoted.remove(&name).is_some() {
-            self.insert(name, until, pending, part);
+        if self.unregistered.remove(&key).is_some() {
+            self.insert(key, condition, pending, part);
         }
     }
 
     /// Cancels a waiter. Returns whether it was registered or reserved.
-    pub(crate) fn give_up(&mut self, name: Name) -> bool {
-        self.unnoted.remove(&name).is_some() | self.waiters.remove(&name).is_some()
+    pub(crate) fn cancel(&mut self, key: WaiterKey) -> bool {
+        self.unregistered.remove(&key).is_some() | self.waiters.remove(&key).is_some()
     }
 
     /// Completes the waiters whose condition is met by the `durable` and `replicated` offsets.
-    pub(crate) fn reached(&mut self, durable: i64, replicated: i64) {
+    pub(crate) fn complete_up_to(&mut self, durable: i64, replicated: i64) {
         let furthest = durable.max(replicated);
-        if self.waiters.first_key_value().is_none_or(|(name, _)| name.0 > furthest) {
+        if self.waiters.first_key_value().is_none_or(|(key, _)| key.0 > furthest) {
             return;
         }
-        let reached = self.waiters.range(..=(furthest, u64::MAX)).filter(|(name, waiter)| {
-            name.0
-                <= match waiter.until {
-                    Until::Durable => durable,
-                    Until::Replicated => replicated,
-                    Until::Heard { needed, .. } if waiter.heard >= needed => replicated,
-                    Until::Heard { .. } => i64::MIN,
+        let reached = self.waiters.range(..=(furthest, u64::MAX)).filter(|(key, waiter)| {
+            key.0
+                <= match waiter.condition {
+                    WaitCondition::Durable => durable,
+                    WaitCondition::Replicated => replicated,
+                    WaitCondition::Acknowledged { needed, .. } if waiter.acks >= needed => {
+                        replicated
+                    }
+                    WaitCondition::Acknowledged { .. } => i64::MIN,
                 }
         });
-        let names: Vec<Name> = reached.map(|(name, _)| *name).collect();
-        for waiter in names.iter().filter_map(|name| self.waiters.remove(name)) {
-            waiter.pending.settle(waiter.part, Fate::Done);
+        let keys: Vec<WaiterKey> = reached.map(|(key, _)| *key).collect();
+        for waiter in keys.iter().filter_map(|key| self.waiters.remove(key)) {
+            waiter.pending.settle(waiter.part, WaitOutcome::Done);
         }
     }
 
     /// Counts a follower's acknowledgement of offsets `from..to`. Waiters that register later miss
     /// it, and satisfied waiters are completed by `complete_up_to`. Returns whether the range
     /// included a waiter that was not registered yet.
-    pub(crate) fn acknowledged(&mut self, from: i64, to: i64, is_in_sync: bool) -> bool {
+    pub(crate) fn record_ack(&mut self, from: i64, to: i64, is_in_sync: bool) -> bool {
         if to <= from {
             return false;
         }
         for waiter in self.waiters.range_mut((from + 1, 0)..=(to, u64::MAX)).map(|(_, w)| w) {
-            let Until::Heard { in_sync, .. } = waiter.until else { continue };
-            waiter.heard += u32::from(is_in_sync || !in_sync);
+            let WaitCondition::Acknowledged { isr_only: in_sync, .. } = waiter.condition else {
+                continue;
+            };
+            waiter.acks += u32::from(is_in_sync || !in_sync);
         }
-        self.unnoted.range((from + 1, 0)..=(to, u64::MAX)).next().is_some()
+        self.unregistered.range((from + 1, 0)..=(to, u64::MAX)).next().is_some()
     }
 
     /// Fails all waiters because this broker lost leadership.
-    pub(crate) fn lost(&mut self) {
-        self.unnoted.clear();
+    pub(crate) fn fail_all(&mut self) {
+        self.unregistered.clear();
         for waiter in std::mem::take(&mut self.waiters).into_values() {
-            waiter.pending.settle(waiter.part, Fate::Lost);
+            waiter.pending.settle(waiter.part, WaitOutcome::LeadershipLost);
         }
     }
 
@@ -223,7 +233,7 @@ impl Waits {
 
     /// Wakes the watchers that can now read, given the log end offset `end` and the high watermark
     /// `visible`.
-    pub(crate) fn moved(&mut self, end: i64, visible: i64) {
+    pub(crate) fn wake_ready_watchers(&mut self, end: i64, visible: i64) {
         if self.watchers.is_empty() {
             return;
         }
@@ -237,7 +247,7 @@ impl Waits {
     }
 
     /// Wakes all watchers after a role change.
-    pub(crate) fn turned(&mut self) {
+    pub(crate) fn wake_all_watchers(&mut self) {
         self.watchers.drain(..).for_each(|watcher| watcher.signal.notify_one());
     }
 }
@@ -246,58 +256,58 @@ impl Waits {
 mod tests {
     use super::*;
 
-    fn fates(pendings: &[Arc<Pending>]) -> Vec<Option<Fate>> {
-        pendings.iter().map(|p| p.fate(0)).collect()
+    fn outcomes(pendings: &[Arc<PendingProduce>]) -> Vec<Option<WaitOutcome>> {
+        pendings.iter().map(|p| p.outcome(0)).collect()
     }
 
     #[test]
     fn each_waiter_completes_on_its_own_condition() {
         let mut waits = Waits::default();
-        let pending: Vec<_> = (0..3).map(|_| Pending::new(1)).collect();
-        waits.note(10, Until::Durable, &pending[0], 0);
-        waits.note(10, Until::Replicated, &pending[1], 0);
-        waits.note(20, Until::Durable, &pending[2], 0);
-        waits.reached(15, 5);
-        assert_eq!(fates(&pending), [Some(Fate::Done), None, None]);
-        waits.reached(15, 10);
-        assert_eq!(fates(&pending), [Some(Fate::Done), Some(Fate::Done), None]);
-        waits.lost();
-        assert_eq!(fates(&pending)[2], Some(Fate::Lost));
+        let pending: Vec<_> = (0..3).map(|_| PendingProduce::new(1)).collect();
+        waits.register(10, WaitCondition::Durable, &pending[0], 0);
+        waits.register(10, WaitCondition::Replicated, &pending[1], 0);
+        waits.register(20, WaitCondition::Durable, &pending[2], 0);
+        waits.complete_up_to(15, 5);
+        assert_eq!(outcomes(&pending), [Some(WaitOutcome::Done), None, None]);
+        waits.complete_up_to(15, 10);
+        assert_eq!(outcomes(&pending), [Some(WaitOutcome::Done), Some(WaitOutcome::Done), None]);
+        waits.fail_all();
+        assert_eq!(outcomes(&pending)[2], Some(WaitOutcome::LeadershipLost));
     }
 
     #[test]
     fn cancelled_waiter_gets_no_outcome() {
         let mut waits = Waits::default();
-        let pending = Pending::new(1);
-        let name = waits.note(10, Until::Replicated, &pending, 0);
-        assert!(waits.give_up(name) && !waits.give_up(name));
-        waits.reached(99, 99);
-        assert_eq!(pending.fate(0), None);
+        let pending = PendingProduce::new(1);
+        let key = waits.register(10, WaitCondition::Replicated, &pending, 0);
+        assert!(waits.cancel(key) && !waits.cancel(key));
+        waits.complete_up_to(99, 99);
+        assert_eq!(pending.outcome(0), None);
     }
 
     #[test]
     fn ack_before_registration_is_lost() {
         let mut waits = Waits::default();
-        let early = Pending::new(1);
-        let late = Pending::new(1);
-        let exposed = waits.expose(10);
-        let until = Until::Heard { needed: 2, in_sync: true };
-        assert!(waits.acknowledged(0, 10, true), "the waiter was not registered yet");
-        waits.note_exposed(exposed, until, &late, 0);
-        let exposed = waits.expose(20);
-        waits.note_exposed(exposed, until, &early, 0);
-        assert!(!waits.acknowledged(0, 20, true));
-        assert!(!waits.acknowledged(0, 20, false), "an ack from outside the ISR does not count");
-        assert_eq!(early.fate(0), None);
-        assert!(!waits.acknowledged(10, 20, true));
-        waits.reached(99, 19);
+        let early = PendingProduce::new(1);
+        let late = PendingProduce::new(1);
+        let exposed = waits.reserve(10);
+        let condition = WaitCondition::Acknowledged { needed: 2, isr_only: true };
+        assert!(waits.record_ack(0, 10, true), "the waiter was not registered yet");
+        waits.register_reserved(exposed, condition, &late, 0);
+        let exposed = waits.reserve(20);
+        waits.register_reserved(exposed, condition, &early, 0);
+        assert!(!waits.record_ack(0, 20, true));
+        assert!(!waits.record_ack(0, 20, false), "an ack from outside the ISR does not count");
+        assert_eq!(early.outcome(0), None);
+        assert!(!waits.record_ack(10, 20, true));
+        waits.complete_up_to(99, 19);
         assert_eq!(
-            early.fate(0),
+            early.outcome(0),
             None,
             "a replica that joined the ISR does not have the records yet"
         );
-        waits.reached(99, 99);
-        assert_eq!(fates(&[early, late]), [Some(Fate::Done), None]);
+        waits.complete_up_to(99, 99);
+        assert_eq!(outcomes(&[early, late]), [Some(WaitOutcome::Done), None]);
     }
 
     #[test]
@@ -307,14 +317,14 @@ mod tests {
         let consumer = Arc::new(Notify::new());
         waits.watch(10, true, &follower, 1);
         waits.watch(10, false, &consumer, 2);
-        waits.moved(11, 10);
+        waits.wake_ready_watchers(11, 10);
         assert_eq!(
             waits.watchers.len(),
             1,
             "the follower wakes for records past the high watermark"
         );
         waits.unwatch(2);
-        waits.moved(20, 20);
+        waits.wake_ready_watchers(20, 20);
         assert!(waits.watchers.is_empty());
     }
 }

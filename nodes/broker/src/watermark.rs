@@ -27,27 +27,28 @@ use tokio::sync::{Notify, oneshot};
 use crate::config::{Own, WatermarkUpdate as How};
 use crate::control::{AlterError, Control};
 use crate::event::BrokerEvent;
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// The memory charged per pending task, for its future, its queue entry and its batch's partition
 /// id.
 const TASK_BYTES: u64 = 512;
 
 /// The metadata store that receives high watermark updates.
-pub(crate) trait Learns: Send + Sync + 'static {
+pub(crate) trait WatermarkStore: Send + Sync + 'static {
     /// Stores the high watermark in this broker's memory immediately. A value below the current one
     /// is ignored.
-    fn remember(&self, place: &Place, end: i64);
+    fn set_local(&self, place: &PartitionId, end: i64);
     /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata.
-    fn propose(&self, ends: Vec<(Place, i64)>) -> impl Future<Output = io::Result<()>> + Send;
+    fn propose(&self, ends: Vec<(PartitionId, i64)>)
+    -> impl Future<Output = io::Result<()>> + Send;
 }
 
-impl Learns for Control {
-    fn remember(&self, place: &Place, end: i64) {
+impl WatermarkStore for Control {
+    fn set_local(&self, place: &PartitionId, end: i64) {
         self.metadata().set_watermark(place, end);
     }
 
-    async fn propose(&self, ends: Vec<(Place, i64)>) -> io::Result<()> {
+    async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
         self.log_watermarks(&ends).await.map_err(|AlterError(code)| {
             io::Error::other(format!(
                 "the metadata log rejected a high watermark update with error code {code}"
@@ -56,57 +57,57 @@ impl Learns for Control {
     }
 }
 
-type Answer = Result<(), io::ErrorKind>;
+type ProposalResult = Result<(), io::ErrorKind>;
 
 /// High watermark updates that have not been proposed yet.
 #[derive(Default)]
 struct Pending {
-    ends: BTreeMap<Place, i64>,
-    waiters: Vec<oneshot::Sender<Answer>>,
+    ends: BTreeMap<PartitionId, i64>,
+    waiters: Vec<oneshot::Sender<ProposalResult>>,
 }
 
 /// The count and memory reservation of unfinished proposal tasks in `spawned` mode.
 #[derive(Default)]
-struct Crowd {
+struct ProposalTasks {
     tasks: u64,
     claim: Option<Reservation>,
 }
 
 struct Inner<M> {
-    how: How,
+    mode: How,
     host: Host,
     metadata: M,
     pending: Mutex<Pending>,
-    moved: Notify,
+    pending_changed: Notify,
     /// The lock that all spawned proposal tasks contend for.
-    proposing: tokio::sync::Mutex<()>,
-    crowd: Mutex<Crowd>,
+    proposal_lock: tokio::sync::Mutex<()>,
+    proposal_tasks: Mutex<ProposalTasks>,
 }
 
 /// Propagates the high watermarks of a broker's partitions to the metadata. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Watermarks<M>(Arc<Inner<M>>);
 
-impl<M: Learns> Watermarks<M> {
+impl<M: WatermarkStore> Watermarks<M> {
     /// Applies the broker's settings. In `logged` and `background` modes, also starts the proposer
     /// task on the `watermark` thread.
     pub(crate) fn start(host: &Host, own: &Own, metadata: M) -> Watermarks<M> {
-        let how = own.watermark_update;
+        let mode = own.watermark_update;
         let inner = Arc::new(Inner {
-            how,
+            mode,
             host: host.clone(),
             metadata,
             pending: Mutex::default(),
-            moved: Notify::new(),
-            proposing: tokio::sync::Mutex::new(()),
-            crowd: Mutex::default(),
+            pending_changed: Notify::new(),
+            proposal_lock: tokio::sync::Mutex::new(()),
+            proposal_tasks: Mutex::default(),
         });
         let thread = host.thread("watermark");
-        match how {
-            How::Logged => drop(thread.spawn("propose", inner.clone().follow())),
+        match mode {
+            How::Logged => drop(thread.spawn("propose", inner.clone().propose_continuously())),
             How::Background => {
-                let every = own.watermark_interval;
-                thread.spawn("propose", inner.clone().now_and_then(every));
+                let interval = own.watermark_interval;
+                thread.spawn("propose", inner.clone().propose_periodically(interval));
             }
             _ => {}
         }
@@ -118,123 +119,128 @@ impl<M: Learns> Watermarks<M> {
     ///
     /// # Errors
     /// In `logged` mode, if the update could not be committed to the metadata.
-    pub(crate) async fn note(&self, thread: &Thread, place: &Place, end: i64) -> io::Result<()> {
+    pub(crate) async fn update(
+        &self,
+        thread: &Thread,
+        place: &PartitionId,
+        end: i64,
+    ) -> io::Result<()> {
         let inner = &self.0;
-        if inner.how == How::None {
+        if inner.mode == How::None {
             return Ok(());
         }
-        let begun = inner.host.now();
-        if inner.how == How::Logged {
-            inner.logged(place, end).await?;
+        let started_at = inner.host.now();
+        if inner.mode == How::Logged {
+            inner.propose_and_wait(place, end).await?;
         } else {
             let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run(apply, || inner.metadata.remember(place, end)).await;
+            thread.run(apply, || inner.metadata.set_local(place, end)).await;
         }
-        match inner.how {
+        match inner.mode {
             How::Spawned => {
                 inner.clone().spawn(thread, place.clone(), end).await;
                 return Ok(());
             }
-            How::Background => inner.remains(place.clone(), end),
+            How::Background => inner.add_pending(place.clone(), end),
             _ => {}
         }
-        inner.noted(place.clone(), end, begun);
+        inner.emit_updated(place.clone(), end, started_at);
         Ok(())
     }
 }
 
-impl<M: Learns> Inner<M> {
+impl<M: WatermarkStore> Inner<M> {
     /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
-    fn noted(&self, place: Place, end: i64, begun: Mono) {
-        let took = self.host.now().since(begun);
+    fn emit_updated(&self, place: PartitionId, end: i64, started_at: Mono) {
+        let took = self.host.now().since(started_at);
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.host.emit(BrokerEvent::WatermarkNoted { place, end, ns });
     }
 
     /// Queues the update and waits until the proposal that includes it is committed.
-    async fn logged(&self, place: &Place, end: i64) -> io::Result<()> {
+    async fn propose_and_wait(&self, place: &PartitionId, end: i64) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
             raise(&mut pending.ends, place.clone(), end);
             pending.waiters.push(tx);
         }
-        self.moved.notify_one();
+        self.pending_changed.notify_one();
         match rx.await {
-            Ok(answer) => answer.map_err(io::Error::from),
+            Ok(result) => result.map_err(io::Error::from),
             Err(_) => Err(io::ErrorKind::BrokenPipe.into()),
         }
     }
 
     /// Proposes pending updates, one proposal at a time.
-    async fn follow(self: Arc<Self>) {
+    async fn propose_continuously(self: Arc<Self>) {
         loop {
-            self.moved.notified().await;
+            self.pending_changed.notified().await;
             let Pending { ends, waiters } = std::mem::take(&mut *self.pending.lock());
             if waiters.is_empty() {
                 continue;
             }
             let outcome = self.metadata.propose(ends.into_iter().collect()).await;
-            let answer = outcome.map_err(|why| why.kind());
+            let result = outcome.map_err(|why| why.kind());
             for waiter in waiters {
-                let _ = waiter.send(answer);
+                let _ = waiter.send(result);
             }
         }
     }
 
-    fn remains(&self, place: Place, end: i64) {
+    fn add_pending(&self, place: PartitionId, end: i64) {
         raise(&mut self.pending.lock().ends, place, end);
     }
 
     /// Proposes the changed watermarks once per `interval`. Failed updates are retried in the next
     /// round.
-    async fn now_and_then(self: Arc<Self>, every: Duration) {
+    async fn propose_periodically(self: Arc<Self>, interval: Duration) {
         loop {
-            self.host.clock().sleep(every).await;
+            self.host.clock().sleep(interval).await;
             let ends: Vec<_> = std::mem::take(&mut self.pending.lock().ends).into_iter().collect();
             if !ends.is_empty() && self.metadata.propose(ends.clone()).await.is_err() {
-                ends.into_iter().for_each(|(place, end)| self.remains(place, end));
+                ends.into_iter().for_each(|(place, end)| self.add_pending(place, end));
             }
         }
     }
 
     /// Spawns a detached task that proposes the update.
-    async fn spawn(self: Arc<Self>, thread: &Thread, place: Place, end: i64) {
-        self.counted(1);
-        let started = thread.clone();
+    async fn spawn(self: Arc<Self>, thread: &Thread, place: PartitionId, end: i64) {
+        self.adjust_task_count(1);
+        let task_thread = thread.clone();
         let start = Work { kind: "task_spawn", bytes: 0 };
         let spawn = || {
             thread.spawn("watermark", async move {
-                let begun = self.host.now();
+                let started_at = self.host.now();
                 let held = async {
-                    let _held = self.proposing.lock().await;
-                    started.run(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;
+                    let _held = self.proposal_lock.lock().await;
+                    task_thread.run(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;
                 };
-                started.block(held).await;
-                self.noted(place.clone(), end, begun);
+                task_thread.block(held).await;
+                self.emit_updated(place.clone(), end, started_at);
                 // A failed proposal is ignored.
                 let _ = self.metadata.propose(vec![(place, end)]).await;
-                self.counted(-1);
+                self.adjust_task_count(-1);
             })
         };
         drop(thread.run(start, spawn).await);
     }
 
     /// Adjusts the number of proposal tasks by `delta` and updates their memory reservation.
-    fn counted(&self, more: i64) {
-        let mut crowd = self.crowd.lock();
-        crowd.tasks = crowd.tasks.saturating_add_signed(more);
-        let bytes = crowd.tasks * TASK_BYTES;
+    fn adjust_task_count(&self, delta: i64) {
+        let mut proposal_tasks = self.proposal_tasks.lock();
+        proposal_tasks.tasks = proposal_tasks.tasks.saturating_add_signed(delta);
+        let bytes = proposal_tasks.tasks * TASK_BYTES;
         // The task runs even if the reservation fails, because memory is not checked before
         // spawning.
-        match &mut crowd.claim {
+        match &mut proposal_tasks.claim {
             Some(claim) => drop(claim.set(bytes)),
             none => *none = self.host.memory().claim("watermark tasks", bytes).ok(),
         }
     }
 }
 
-fn raise(ends: &mut BTreeMap<Place, i64>, place: Place, end: i64) {
+fn raise(ends: &mut BTreeMap<PartitionId, i64>, place: PartitionId, end: i64) {
     let known = ends.entry(place).or_insert(end);
     *known = end.max(*known);
 }

@@ -7,9 +7,9 @@
 //! decoded. The two messages that carry records have custom codecs (`zero_copy`) that avoid copying
 //! the records. Request handling is in `serve`.
 
-mod carry;
 mod reader;
-mod refusal;
+mod unsupported;
+mod zero_copy;
 
 #[cfg(test)]
 mod tests;
@@ -32,14 +32,14 @@ use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request as KafkaRequest, StrBytes,
 };
 
-pub(crate) use carry::{
-    Fetched, FetchedPartition, FetchedTopic, Fetching, Produced, ProducedTopic,
+pub(crate) use unsupported::{api_versions, unsupported_version_response};
+pub(crate) use zero_copy::{
+    FetchResult, FetchedPartition, FetchedTopic, ProducedTopic, ZeroCopyFetch, ZeroCopyProduce,
 };
-pub(crate) use refusal::{api_versions, refusal};
 
 use crate::api::{self, Api};
 use crate::batch::Limits;
-use reader::{Reader, Why};
+use reader::{ParseError, Reader};
 
 /// Converts a string to the protocol's string type.
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -73,12 +73,12 @@ pub(crate) enum Malformed {
     Frame(&'static str),
     /// The request's version is unsupported. [`unsupported_version_response`] may have a response
     /// for it.
-    Unserved(Unserved),
+    UnsupportedVersion(UnsupportedRequest),
 }
 
 /// A request with an unsupported version. Only its header has been read.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Unserved {
+pub(crate) struct UnsupportedRequest {
     /// The API key.
     pub(crate) api: ApiKey,
     /// The API version.
@@ -116,14 +116,19 @@ pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Reque
         return Err(Malformed::Frame("request exceeds the size limit"));
     }
     let mut reader = Reader::new(frame.parts());
-    let (key, version, correlation) = head(&mut reader).map_err(Malformed::Frame)?;
+    let (key, version, correlation) = read_header(&mut reader).map_err(Malformed::Frame)?;
     let Some(api) = api::find(key) else {
         return Err(Malformed::Frame("request has an unknown API key"));
     };
     if !(api.served.0..=api.served.1).contains(&version) {
         let api = api.key;
         let rest = rest(&frame, &reader);
-        return Err(Malformed::Unserved(Unserved { api, version, correlation, rest }));
+        return Err(Malformed::UnsupportedVersion(UnsupportedRequest {
+            api,
+            version,
+            correlation,
+            rest,
+        }));
     }
     let client = reader.text().map_err(Malformed::Frame)?;
     let client = client.filter(|_| api.key == ApiKey::JoinGroup);
@@ -132,9 +137,11 @@ pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Reque
         reader.header_tags().map_err(Malformed::Frame)?;
     }
     // Trailing bytes are ignored, as in Kafka. librdkafka 2.16 sends some.
-    reader::walk(reader.clone(), api.request, version).map_err(Malformed::Frame)?;
+    reader::validate(reader.clone(), api.request, version).map_err(Malformed::Frame)?;
     let body = match api.key {
-        ApiKey::Produce => carry::produced(&frame, reader, version).ok().map(RequestKind::Produce),
+        ApiKey::Produce => {
+            zero_copy::decode_produce(&frame, reader, version).ok().map(RequestKind::Produce)
+        }
         key => decode_request(key, &mut rest(&frame, &reader).to_bytes(), version),
     };
     let body = body.ok_or(Malformed::Frame("failed to decode the request"))?;
@@ -147,7 +154,7 @@ fn rest(frame: &Chunks, reader: &Reader<'_>) -> Chunks {
     frame.slice(frame.len() - left, left)
 }
 
-fn head(reader: &mut Reader<'_>) -> Result<(i16, i16, i32), Why> {
+fn read_header(reader: &mut Reader<'_>) -> Result<(i16, i16, i32), ParseError> {
     Ok((reader.i16()?, reader.i16()?, reader.i32()?))
 }
 
@@ -157,69 +164,69 @@ pub(crate) fn response<R: Encodable + HeaderVersion>(
     correlation: i32,
     body: &R,
 ) -> io::Result<Chunks> {
-    let size = body.compute_size(version).map_err(unsayable)?;
+    let size = body.compute_size(version).map_err(encode_error)?;
     let mut out = BytesMut::with_capacity(5 + size);
-    response_head(&mut out, R::header_version(version) > 0, correlation);
-    body.encode(&mut out, version).map_err(unsayable)?;
+    write_response_header(&mut out, R::header_version(version) > 0, correlation);
+    body.encode(&mut out, version).map_err(encode_error)?;
     Ok(out.freeze().into())
 }
 
-fn response_head(out: &mut impl BufMut, flexible: bool, correlation: i32) {
+fn write_response_header(out: &mut impl BufMut, flexible: bool, correlation: i32) {
     out.put_i32(correlation);
     if flexible {
         out.put_u8(0);
     }
 }
 
-fn unsayable(why: impl std::fmt::Display) -> io::Error {
+fn encode_error(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.to_string())
 }
 
 /// A response type that can be decoded from a validated frame.
-pub(crate) trait Answer: Sized {
+pub(crate) trait DecodeResponse: Sized {
     /// Decodes the response from `body`, a reader positioned within `frame`.
-    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<Self, Why>;
+    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<Self, ParseError>;
 }
 
-impl<R: Decodable> Answer for R {
-    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<R, Why> {
+impl<R: Decodable> DecodeResponse for R {
+    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<R, ParseError> {
         let mut bytes = rest(frame, &body).to_bytes();
         R::decode(&mut bytes, version).map_err(|_| "failed to decode the response")
     }
 }
 
 /// A request type that can be encoded.
-pub(crate) trait Ask {
+pub(crate) trait EncodeRequest {
     /// The API key.
     const KEY: i16;
     /// The response type.
-    type Answer: Answer;
+    type Response: DecodeResponse;
 
     /// Appends the header `head` and the request, encoded in `version`, to `out`.
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()>;
 }
 
-impl<R: KafkaRequest> Ask for R {
+impl<R: KafkaRequest> EncodeRequest for R {
     const KEY: i16 = R::KEY;
-    type Answer = R::Response;
+    type Response = R::Response;
 
     fn write(&self, version: i16, out: &mut Chunks, mut head: BytesMut) -> io::Result<()> {
-        head.reserve(self.compute_size(version).map_err(unsayable)?);
-        self.encode(&mut head, version).map_err(unsayable)?;
+        head.reserve(self.compute_size(version).map_err(encode_error)?);
+        self.encode(&mut head, version).map_err(encode_error)?;
         out.push(head.freeze());
         Ok(())
     }
 }
 
 /// Encodes a request as a frame.
-pub(crate) fn ask<A: Ask>(
+pub(crate) fn encode_request<A: EncodeRequest>(
     version: i16,
     correlation: i32,
     client: &str,
     body: &A,
 ) -> io::Result<Chunks> {
-    let api = api::find(A::KEY).ok_or_else(|| unsayable("unsupported API key"))?;
-    let length = i16::try_from(client.len()).map_err(unsayable)?;
+    let api = api::find(A::KEY).ok_or_else(|| encode_error("unsupported API key"))?;
+    let length = i16::try_from(client.len()).map_err(encode_error)?;
     let mut head = BytesMut::with_capacity(64 + client.len());
     head.put_i16(api.key as i16);
     head.put_i16(version);
@@ -241,18 +248,21 @@ pub(crate) fn correlation(frame: &Chunks) -> Option<i32> {
 }
 
 /// Validates and decodes the response to a request of the given version.
-pub(crate) fn answer<A: Ask>(version: i16, frame: impl Into<Chunks>) -> io::Result<A::Answer> {
-    let broken = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-    let api: &Api = api::find(A::KEY).ok_or_else(|| broken("unsupported API key"))?;
+pub(crate) fn decode_response<A: EncodeRequest>(
+    version: i16,
+    frame: impl Into<Chunks>,
+) -> io::Result<A::Response> {
+    let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
+    let api: &Api = api::find(A::KEY).ok_or_else(|| invalid("unsupported API key"))?;
     let frame = frame.into();
     let mut reader = Reader::new(frame.parts());
-    reader.i32().map_err(broken)?;
+    reader.i32().map_err(invalid)?;
     // An ApiVersions response always uses the non-flexible header.
     if version >= api.response.flexible && api.key != ApiKey::ApiVersions {
-        reader.header_tags().map_err(broken)?;
+        reader.header_tags().map_err(invalid)?;
     }
-    if reader::walk(reader.clone(), api.response, version).map_err(broken)? > 0 {
-        return Err(broken("trailing bytes after the response"));
+    if reader::validate(reader.clone(), api.response, version).map_err(invalid)? > 0 {
+        return Err(invalid("trailing bytes after the response"));
     }
-    A::Answer::read(&frame, reader, version).map_err(broken)
+    A::Response::read(&frame, reader, version).map_err(invalid)
 }

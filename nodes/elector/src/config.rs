@@ -28,7 +28,7 @@ pub type Config = raft_driver::NodeConfig<Own>;
 
 impl Own {
     /// Checks that a majority of `hosts` is present, since otherwise no leader can be elected.
-    pub(crate) fn fits(&self, hosts: u64) -> Result<(), String> {
+    pub(crate) fn validate_host_count(&self, hosts: u64) -> Result<(), String> {
         let absent = self.absent;
         match absent.saturating_mul(2) < hosts {
             true => Ok(()),
@@ -41,15 +41,15 @@ impl Own {
 
     /// Returns the initial log length of host `me` (counted from 1), or `None` if the host is
     /// absent.
-    pub(crate) fn entries(&self, me: u64, hosts: u64) -> Option<u64> {
+    pub(crate) fn initial_log_len(&self, me: u64, hosts: u64) -> Option<u64> {
         let Own { logs, log, absent } = self;
-        let there = hosts.saturating_sub(*absent);
+        let present = hosts.saturating_sub(*absent);
         let ahead = match logs {
-            Logs::Shorter => u64::from(me + there.saturating_sub(1) / 2 <= there),
+            Logs::Shorter => u64::from(me + present.saturating_sub(1) / 2 <= present),
             Logs::Different => me - 1,
             Logs::Same => 0,
         };
-        (me <= there).then_some(log + ahead)
+        (me <= present).then_some(log + ahead)
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
         config.set("logs", logs).unwrap();
         config.set("log", "3").unwrap();
         config.set("absent", &absent.to_string()).unwrap();
-        (1..=5).map(|me| config.entries(me, 5)).collect()
+        (1..=5).map(|me| config.initial_log_len(me, 5)).collect()
     }
 
     #[test]
@@ -78,9 +78,9 @@ mod tests {
     fn majority_must_be_present() {
         let mut config = Own::default();
         config.set("absent", "2").unwrap();
-        assert!(config.fits(5).is_ok());
-        assert!(config.fits(4).unwrap_err().contains("majority"));
-        assert!(config.fits(1).is_err());
+        assert!(config.validate_host_count(5).is_ok());
+        assert!(config.validate_host_count(4).unwrap_err().contains("majority"));
+        assert!(config.validate_host_count(1).is_err());
     }
 
     /// From Ongaro's dissertation: three, two or one of five hosts can win if none, one or two have
@@ -90,8 +90,8 @@ mod tests {
         for absent in 0..=2 {
             let logs: Vec<u64> = logs("different", absent).into_iter().flatten().collect();
             let votes = |own: u64| logs.iter().filter(|other| **other <= own).count();
-            let can = logs.iter().filter(|own| votes(**own) >= 3).count();
-            assert_eq!(can as u64, 3 - absent);
+            let electable = logs.iter().filter(|own| votes(**own) >= 3).count();
+            assert_eq!(electable as u64, 3 - absent);
         }
     }
 }

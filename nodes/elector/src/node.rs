@@ -17,8 +17,8 @@ const GROUP: u32 = 1;
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     let hosts = members.all.len() as u64;
-    config.validate().and_then(|()| config.own.fits(hosts)).map_err(invalid)?;
-    let Some(entries) = config.own.entries(members.me, hosts) else {
+    config.validate().and_then(|()| config.own.validate_host_count(hosts)).map_err(invalid)?;
+    let Some(entries) = config.own.initial_log_len(members.me, hosts) else {
         host.emit(ElectorEvent::Absent);
         host.stopping().await;
         return Ok(());

@@ -17,50 +17,50 @@ use raft_driver::{ProposeError, Raft};
 use crate::Config;
 use crate::event::GridEvent;
 use crate::link::Links;
-use crate::patience::Patience;
+use crate::timeout::AdaptiveTimeout;
 use crate::wire::{Reply, Request};
 
 /// A command with its body and the body's checksum.
 #[derive(Clone)]
-pub(crate) struct Told {
+pub(crate) struct Proposal {
     pub(crate) context: Bytes,
     pub(crate) body: Bytes,
     pub(crate) crc: u32,
 }
 
-impl Told {
+impl Proposal {
     /// Creates a proposal with an empty body.
-    pub(crate) fn short(context: Bytes) -> Told {
-        Told { context, body: Bytes::new(), crc: 0 }
+    pub(crate) fn without_body(context: Bytes) -> Proposal {
+        Proposal { context, body: Bytes::new(), crc: 0 }
     }
 }
 
 /// Why an attempt failed.
-enum Missed {
+enum AttemptError {
     /// The peer is not the leader. Holds the leader's id, or 0 if unknown.
-    Elsewhere(u64),
+    NotLeader(u64),
     /// The same peer can be retried.
-    Later,
+    Retry,
     /// The peer timed out or is unreachable.
-    Silent,
+    NoResponse,
 }
 
 /// The retry timeout expired before any attempt succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GaveUp;
+pub(crate) struct RetryTimedOut;
 
 #[derive(Debug)]
 struct State {
-    patience: Patience,
+    timeout: AdaptiveTimeout,
     /// The peer for the next attempt.
     peer: u64,
-    silent: BTreeSet<u64>,
-    said: bool,
-    draws: u64,
+    unresponsive: BTreeSet<u64>,
+    warned: bool,
+    peer_choices: u64,
 }
 
 /// A client for one Raft group.
-pub(crate) struct Caller {
+pub(crate) struct GroupClient {
     host: Host,
     me: u64,
     group: u32,
@@ -70,29 +70,39 @@ pub(crate) struct Caller {
     links: Arc<Links>,
     state: Mutex<State>,
     /// The time limit for all attempts together.
-    budget: Duration,
-    delay: Duration,
+    retry_timeout: Duration,
+    retry_delay: Duration,
 }
 
-impl Caller {
+impl GroupClient {
     pub(crate) fn new(
         (host, me, links): (&Host, u64, &Arc<Links>),
         config: &Config,
         group: u32,
         replicas: Vec<u64>,
         raft: Option<Raft>,
-    ) -> Caller {
-        let budget = config.retry_timeout;
+    ) -> GroupClient {
+        let retry_timeout = config.retry_timeout;
         let delay = config.retry_delay;
-        let patience = Patience::new(config.response_timeout, budget, host.now());
+        let timeout = AdaptiveTimeout::new(config.response_timeout, retry_timeout, host.now());
         let peer = if replicas.contains(&me) { me } else { replicas[0] };
-        let silent = BTreeSet::new();
-        let said = false;
-        let draws = 0;
-        let state = Mutex::new(State { patience, peer, silent, said, draws });
+        let unresponsive = BTreeSet::new();
+        let warned = false;
+        let peer_choices = 0;
+        let state = Mutex::new(State { timeout, peer, unresponsive, warned, peer_choices });
         let host = host.clone();
         let links = links.clone();
-        Caller { host, me, group, raft, replicas, links, state, budget, delay }
+        GroupClient {
+            host,
+            me,
+            group,
+            raft,
+            replicas,
+            links,
+            state,
+            retry_timeout,
+            retry_delay: delay,
+        }
     }
 
     /// The ids of the group's members.
@@ -101,84 +111,84 @@ impl Caller {
     }
 
     /// Submits a command to the group and returns the state machine's response.
-    pub(crate) async fn call(&self, told: &Told) -> Result<Bytes, GaveUp> {
+    pub(crate) async fn call(&self, proposal: &Proposal) -> Result<Bytes, RetryTimedOut> {
         let clock = self.host.clock();
-        let until = clock.now() + self.budget;
+        let deadline = clock.now() + self.retry_timeout;
         loop {
             let began = clock.now();
-            if began >= until {
-                return Err(GaveUp);
+            if began >= deadline {
+                return Err(RetryTimedOut);
             }
             let (peer, wait) = {
                 let mut state = self.state.lock();
-                (state.peer, state.patience.wait(began).min(until.since(began)))
+                (state.peer, state.timeout.next_timeout(began).min(deadline.since(began)))
             };
-            let outcome = clock.within(wait, self.attempt(peer, told)).await;
-            match outcome.unwrap_or(Err(Missed::Silent)) {
-                Ok(answer) => {
+            let outcome = clock.within(wait, self.attempt(peer, proposal)).await;
+            match outcome.unwrap_or(Err(AttemptError::NoResponse)) {
+                Ok(response) => {
                     let mut state = self.state.lock();
-                    state.patience.answered(clock.now().since(began));
-                    state.silent.clear();
-                    return Ok(answer);
+                    state.timeout.record_latency(clock.now().since(began));
+                    state.unresponsive.clear();
+                    return Ok(response);
                 }
-                Err(Missed::Elsewhere(leader)) if leader != 0 && leader != peer => {
+                Err(AttemptError::NotLeader(leader)) if leader != 0 && leader != peer => {
                     self.state.lock().peer = leader;
                 }
-                Err(Missed::Elsewhere(_) | Missed::Later) => self.pause(until).await,
-                Err(Missed::Silent) => {
-                    if self.turn_from(peer) {
-                        self.pause(until).await;
+                Err(AttemptError::NotLeader(_) | AttemptError::Retry) => self.pause(deadline).await,
+                Err(AttemptError::NoResponse) => {
+                    if self.fail_over(peer) {
+                        self.pause(deadline).await;
                     }
                 }
             }
         }
     }
 
-    async fn pause(&self, until: Mono) {
+    async fn pause(&self, deadline: Mono) {
         let clock = self.host.clock();
-        clock.sleep(self.delay.min(until.since(clock.now()))).await;
+        clock.sleep(self.retry_delay.min(deadline.since(clock.now()))).await;
     }
 
     /// Marks `peer` as unresponsive and picks the next peer. Returns true if all replicas are
     /// unresponsive.
-    fn turn_from(&self, peer: u64) -> bool {
+    fn fail_over(&self, peer: u64) -> bool {
         let mut state = self.state.lock();
-        state.patience.given_up();
-        state.silent.insert(peer);
+        state.timeout.back_off();
+        state.unresponsive.insert(peer);
         let left: Vec<u64> =
-            self.replicas.iter().copied().filter(|id| !state.silent.contains(id)).collect();
+            self.replicas.iter().copied().filter(|id| !state.unresponsive.contains(id)).collect();
         if left.is_empty() {
-            state.silent.clear();
-            let again = self.host.planted(Plant("unavailable_said_again"));
-            if !std::mem::replace(&mut state.said, true) || again {
+            state.unresponsive.clear();
+            let repeat_warning = self.host.planted(Plant("unavailable_said_again"));
+            if !std::mem::replace(&mut state.warned, true) || repeat_warning {
                 self.host.emit(GridEvent::PeersUnavailable { group: self.group });
             }
             return true;
         }
-        state.said = false;
-        state.draws += 1;
-        let key = u64::from(self.group) << 32 | state.draws;
+        state.warned = false;
+        state.peer_choices += 1;
+        let key = u64::from(self.group) << 32 | state.peer_choices;
         state.peer = left[self.host.rng("peer", key).below(left.len() as u64) as usize];
         false
     }
 
-    async fn attempt(&self, peer: u64, told: &Told) -> Result<Bytes, Missed> {
-        let Told { context, body, crc } = told;
+    async fn attempt(&self, peer: u64, proposal: &Proposal) -> Result<Bytes, AttemptError> {
+        let Proposal { context, body, crc } = proposal;
         match &self.raft {
             Some(raft) if peer == self.me => {
                 match propose(raft, self.group, context, body.clone(), *crc).await {
-                    Ok(answer) => Ok(answer),
-                    Err(ProposeError::NotLeader { leader }) => Err(Missed::Elsewhere(leader)),
-                    Err(ProposeError::Dropped | ProposeError::Stopped) => Err(Missed::Later),
+                    Ok(response) => Ok(response),
+                    Err(ProposeError::NotLeader { leader }) => Err(AttemptError::NotLeader(leader)),
+                    Err(ProposeError::Dropped | ProposeError::Stopped) => Err(AttemptError::Retry),
                 }
             }
             _ => {
                 let request = Request::Command { group: self.group, context: context.clone() };
-                match self.links.ask(peer, &request, body.clone()).await {
-                    Ok(Reply::Applied(answer)) => Ok(answer),
-                    Ok(Reply::Leader(leader)) => Err(Missed::Elsewhere(leader)),
-                    Ok(_) => Err(Missed::Later),
-                    Err(_) => Err(Missed::Silent),
+                match self.links.request(peer, &request, body.clone()).await {
+                    Ok(Reply::Applied(response)) => Ok(response),
+                    Ok(Reply::Leader(leader)) => Err(AttemptError::NotLeader(leader)),
+                    Ok(_) => Err(AttemptError::Retry),
+                    Err(_) => Err(AttemptError::NoResponse),
                 }
             }
         }
@@ -193,9 +203,9 @@ pub(crate) async fn propose(
     body: Bytes,
     crc: u32,
 ) -> Result<Bytes, ProposeError> {
-    let (tell, outcome) = tokio::sync::oneshot::channel();
+    let (sender, outcome) = tokio::sync::oneshot::channel();
     raft.propose_with(group, context, body, crc, move |outcome| {
-        let _ = tell.send(outcome);
+        let _ = sender.send(outcome);
     });
     outcome.await.unwrap_or(Err(ProposeError::Stopped)).map(|applied| applied.reply)
 }

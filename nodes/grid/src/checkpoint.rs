@@ -25,13 +25,13 @@ use tokio::sync::Notify;
 
 use crate::PAGE;
 use crate::event::GridEvent;
-use crate::memory::{Memory, page_file};
+use crate::memory::{PageMemory, page_file};
 
 const CHECKPOINT: Class = Class("checkpoint");
 const COMPACTION: Class = Class("compaction");
 /// The file that records the log indices covered by the last checkpoint.
-const MARK: &str = "pages/mark";
-const MARK_BEGUN: &str = "pages/mark.begun";
+const MARKER_FILE: &str = "pages/mark";
+const MARKER_TEMP_FILE: &str = "pages/mark.begun";
 /// The number of pages per write.
 const CHUNK: usize = 64;
 /// The names of the checkpoint writer threads.
@@ -39,16 +39,16 @@ const WRITERS: [&str; 4] = ["checkpoint1", "checkpoint2", "checkpoint3", "checkp
 const COMPACTORS: [&str; 4] = ["compact1", "compact2", "compact3", "compact4"];
 /// Compaction continues during a checkpoint if the backlog exceeds this many delta files per
 /// partition.
-const LAG: usize = 3;
+const MAX_DELTA_BACKLOG: usize = 3;
 /// How often a paused compactor checks whether the checkpoint has finished.
-const LOOK: Duration = Duration::from_millis(100);
+const COMPACTOR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// For each partition, the last log index whose page changes are complete. Checkpoints persist
 /// these.
 #[derive(Debug, Default)]
-pub(crate) struct Marks(Mutex<BTreeMap<u32, u64>>);
+pub(crate) struct AppliedIndices(Mutex<BTreeMap<u32, u64>>);
 
-impl Marks {
+impl AppliedIndices {
     /// Records that the page changes of all commands up to `index` are complete.
     pub(crate) fn set(&self, partition: u32, index: u64) {
         self.0.lock().insert(partition, index);
@@ -60,18 +60,20 @@ impl Marks {
     }
 
     /// Reads the indices saved by the last checkpoint before this boot.
-    pub(crate) async fn read(host: &Host) -> io::Result<Marks> {
-        let file = match host.disk().open(MARK, OpenMode::Existing).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Marks::default()),
+    pub(crate) async fn read(host: &Host) -> io::Result<AppliedIndices> {
+        let file = match host.disk().open(MARKER_FILE, OpenMode::Existing).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(AppliedIndices::default());
+            }
             opened => opened?,
         };
         let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
         let mut numbers = Numbers(&bytes);
-        let mut marks = BTreeMap::new();
+        let mut applied = BTreeMap::new();
         while let (Some(partition), Some(index)) = (numbers.u32(), numbers.u64()) {
-            marks.insert(partition, index);
+            applied.insert(partition, index);
         }
-        Ok(Marks(Mutex::new(marks)))
+        Ok(AppliedIndices(Mutex::new(applied)))
     }
 }
 
@@ -83,37 +85,37 @@ struct Delta {
 }
 
 /// The checkpointer and compactor of one node.
-pub(crate) struct Checkpoints {
-    memory: Arc<Memory>,
-    marks: Arc<Marks>,
+pub(crate) struct Checkpointer {
+    memory: Arc<PageMemory>,
+    applied: Arc<AppliedIndices>,
     interval: Duration,
     /// The directories of the Raft logs to fsync before pages are written.
     logs: Vec<Host>,
     deltas: Mutex<VecDeque<Delta>>,
-    arrived: Notify,
+    deltas_added: Notify,
 }
 
-impl Checkpoints {
+impl Checkpointer {
     pub(crate) fn new(
-        memory: &Arc<Memory>,
-        marks: &Arc<Marks>,
+        memory: &Arc<PageMemory>,
+        applied: &Arc<AppliedIndices>,
         interval: Duration,
         logs: Vec<Host>,
-    ) -> Arc<Checkpoints> {
+    ) -> Arc<Checkpointer> {
         let memory = memory.clone();
-        let marks = marks.clone();
+        let applied = applied.clone();
         let deltas = Mutex::default();
         let arrived = Notify::new();
-        Arc::new(Checkpoints { memory, marks, interval, logs, deltas, arrived })
+        Arc::new(Checkpointer { memory, applied, interval, logs, deltas, deltas_added: arrived })
     }
 
     /// Runs checkpoints in a loop. Returns only on a disk error.
     pub(crate) async fn run(self: Arc<Self>) -> io::Result<()> {
-        self.leave_old().await?;
+        self.remove_old_deltas().await?;
         for name in COMPACTORS {
             let thread = self.memory.host.thread(name);
-            let own = self.clone();
-            drop(thread.spawn("grid_compact", async move { own.compact().await }));
+            let this = self.clone();
+            drop(thread.spawn("grid_compact", async move { this.compact().await }));
         }
         for number in 0.. {
             let reason = self.wait(number).await;
@@ -124,7 +126,7 @@ impl Checkpoints {
 
     /// Removes delta files from before the boot. Their pages are derived from the log, so they need
     /// no merging.
-    async fn leave_old(&self) -> io::Result<()> {
+    async fn remove_old_deltas(&self) -> io::Result<()> {
         let disk = self.memory.host.disk();
         for name in disk.list("pages/").await?.iter().filter(|name| name.contains(".delta")) {
             disk.remove(name).await?;
@@ -136,13 +138,13 @@ impl Checkpoints {
     async fn wait(&self, number: u64) -> &'static str {
         let host = &self.memory.host;
         let fifth = nanos(self.interval) / 5;
-        let more = host.rng("checkpoint", number).between(0, 2 * fifth);
-        let interval = Duration::from_nanos(nanos(self.interval) - fifth + more);
+        let jitter = host.rng("checkpoint", number).between(0, 2 * fifth);
+        let interval = Duration::from_nanos(nanos(self.interval) - fifth + jitter);
         let clock = host.clock();
         let needed = async {
             // The notification may be stale: a checkpoint that began since may have handled it.
-            while !self.memory.is_needy() {
-                self.memory.needed.notified().await;
+            while !self.memory.needs_checkpoint() {
+                self.memory.checkpoint_needed.notified().await;
             }
         };
         let mut needed = pin!(needed);
@@ -161,9 +163,9 @@ impl Checkpoints {
         let thread = host.thread("checkpoint");
         let began = clock.now();
         let since = |mark: Mono| nanos(clock.now().since(mark));
-        let (files, marks) = {
-            let _closed = memory.close().await;
-            (memory.begin_checkpoint(began), self.marks.0.lock().clone())
+        let (files, applied) = {
+            let _closed = memory.block_writers().await;
+            (memory.begin_checkpoint(began), self.applied.0.lock().clone())
         };
         let pages = files.iter().map(Vec::len).sum::<usize>() as u64;
         let capacity = memory.capacity.into();
@@ -179,14 +181,14 @@ impl Checkpoints {
         let written = clock.now();
         self.sync(&deltas).await?;
         let sync_ns = since(written);
-        self.keep(&marks).await?;
+        self.write_marker(&applied).await?;
         memory.end_checkpoint(Duration::from_nanos(write_ns), Duration::from_nanos(sync_ns));
         let total_ns = since(began);
         let done =
             GridEvent::CheckpointFinished { pages, mark_ns, log_ns, write_ns, sync_ns, total_ns };
         host.emit(done);
         self.deltas.lock().extend(deltas);
-        self.arrived.notify_waiters();
+        self.deltas_added.notify_waiters();
         Ok(())
     }
 
@@ -204,7 +206,7 @@ impl Checkpoints {
     }
 
     /// Runs `work` on every item, spread across the writer threads.
-    async fn share<T: Send + 'static, U: Send + 'static, F>(
+    async fn run_on_writers<T: Send + 'static, U: Send + 'static, F>(
         &self,
         items: Vec<T>,
         work: impl Fn(T) -> F + Clone + Send + Sync + 'static,
@@ -242,7 +244,7 @@ impl Checkpoints {
     async fn write(&self, number: u64, files: Vec<Vec<u32>>) -> io::Result<Vec<Delta>> {
         let dirty = files.into_iter().enumerate().filter(|(_, pages)| !pages.is_empty());
         let memory = self.memory.clone();
-        self.share(dirty.collect(), move |(file, mut left): (usize, Vec<u32>)| {
+        self.run_on_writers(dirty.collect(), move |(file, mut left): (usize, Vec<u32>)| {
             let memory = memory.clone();
             async move {
                 let path = format!("{}.delta{number}", page_file(memory.partitions[file]));
@@ -250,9 +252,11 @@ impl Checkpoints {
                 let mut pages = Vec::with_capacity(left.len());
                 while !left.is_empty() {
                     let chunk = memory.next_pages(file, &mut left, CHUNK);
-                    let said = memory.contents(file, &chunk);
-                    memory.with_room(|| delta.append(CHECKPOINT, said.clone())).await?;
-                    memory.written(file, &chunk);
+                    let contents = memory.contents(file, &chunk);
+                    memory
+                        .retry_while_disk_full(|| delta.append(CHECKPOINT, contents.clone()))
+                        .await?;
+                    memory.record_written(file, &chunk);
                     pages.extend(chunk);
                 }
                 Ok(Delta { file, path, pages })
@@ -264,12 +268,12 @@ impl Checkpoints {
     async fn sync(&self, deltas: &[Delta]) -> io::Result<()> {
         let files = deltas.iter().map(|delta| (delta.path.clone(), delta.pages.len())).collect();
         let memory = self.memory.clone();
-        let synced = self.share(files, move |(path, pages): (String, usize)| {
+        let synced = self.run_on_writers(files, move |(path, pages): (String, usize)| {
             let memory = memory.clone();
             async move {
                 let delta = memory.host.disk().open(&path, OpenMode::Existing).await?;
                 delta.sync(CHECKPOINT).await?;
-                memory.synced(pages);
+                memory.record_synced(pages);
                 Ok(())
             }
         });
@@ -277,18 +281,18 @@ impl Checkpoints {
     }
 
     /// Durably records the log indices that the checkpoint covers.
-    async fn keep(&self, marks: &BTreeMap<u32, u64>) -> io::Result<()> {
+    async fn write_marker(&self, applied: &BTreeMap<u32, u64>) -> io::Result<()> {
         let mut bytes = BytesMut::new();
-        for (partition, index) in marks {
+        for (partition, index) in applied {
             bytes.put_u32_le(*partition);
             bytes.put_u64_le(*index);
         }
         let disk = self.memory.host.disk();
         let bytes = bytes.freeze();
-        let file = disk.open(MARK_BEGUN, OpenMode::Fresh).await?;
-        self.memory.with_room(|| file.append(CHECKPOINT, bytes.clone().into())).await?;
+        let file = disk.open(MARKER_TEMP_FILE, OpenMode::Fresh).await?;
+        self.memory.retry_while_disk_full(|| file.append(CHECKPOINT, bytes.clone().into())).await?;
         file.sync(CHECKPOINT).await?;
-        disk.rename(MARK_BEGUN, MARK).await?;
+        disk.rename(MARKER_TEMP_FILE, MARKER_FILE).await?;
         disk.sync_dir().await
     }
 
@@ -296,40 +300,40 @@ impl Checkpoints {
     async fn compact(&self) {
         let clock = self.memory.host.clock();
         loop {
-            let arrived = self.arrived.notified();
-            let lags = self.deltas.lock().len() > LAG * self.memory.partitions.len();
-            if self.memory.is_busy() && !lags {
-                clock.sleep(LOOK).await;
+            let arrived = self.deltas_added.notified();
+            let lags = self.deltas.lock().len() > MAX_DELTA_BACKLOG * self.memory.partitions.len();
+            if self.memory.is_checkpointing() && !lags {
+                clock.sleep(COMPACTOR_POLL_INTERVAL).await;
                 continue;
             }
             let next = self.deltas.lock().pop_front();
             match next {
                 // A disk error is ignored here. It stops the node at the next checkpoint.
-                Some(delta) => drop(self.bring(&delta).await),
+                Some(delta) => drop(self.merge_delta(&delta).await),
                 None => arrived.await,
             }
         }
     }
 
-    async fn bring(&self, delta: &Delta) -> io::Result<()> {
+    async fn merge_delta(&self, delta: &Delta) -> io::Result<()> {
         let disk = self.memory.host.disk();
         let main = self.memory.file(delta.file);
         let from = disk.open(&delta.path, OpenMode::Existing).await?;
         for (at, chunk) in delta.pages.chunks(CHUNK).enumerate() {
             let bytes = chunk.len() as u64 * PAGE;
-            let said = from.read_at((at * CHUNK) as u64 * PAGE, bytes).await?;
-            self.memory.compare(delta.file, &said);
+            let contents = from.read_at((at * CHUNK) as u64 * PAGE, bytes).await?;
+            self.memory.verify(delta.file, &contents);
             let runs = || {
-                let mut said = Reader::new(&said);
+                let mut contents = Reader::new(&contents);
                 let run = |run: &[u32]| {
-                    let pages = said
+                    let pages = contents
                         .rope(run.len() as u64 * PAGE)
                         .expect("the delta file contains all its pages");
                     (u64::from(run[0]) * PAGE, pages)
                 };
                 chunk.chunk_by(|a, b| a + 1 == *b).map(run).collect()
             };
-            self.memory.with_room(|| main.write_at(COMPACTION, runs())).await?;
+            self.memory.retry_while_disk_full(|| main.write_at(COMPACTION, runs())).await?;
         }
         main.sync(COMPACTION).await?;
         disk.remove(&delta.path).await?;

@@ -18,7 +18,7 @@ use crate::wire::{Reply, Request};
 pub use crate::wire::Refusal;
 
 /// The delay before a retry.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A client of the grid. Clones share connections and the cached list of primaries.
 #[derive(Clone)]
@@ -28,12 +28,12 @@ pub struct Client {
     /// The nodes that the client may contact.
     nodes: Vec<u64>,
     primaries: Arc<Mutex<Vec<u64>>>,
-    ways: Ways,
+    options: ClientOptions,
 }
 
 /// A client's routing and retry options.
 #[derive(Clone, Copy, Debug)]
-pub struct Ways {
+pub struct ClientOptions {
     /// Whether the client contacts all nodes, or only the first.
     pub all: bool,
     /// The maximum number of retries per request.
@@ -53,11 +53,11 @@ pub struct Outcome {
 
 impl Client {
     /// Creates a client that reads responses on `thread`.
-    pub fn new(host: &Host, thread: &Thread, members: &Members, ways: Ways) -> Client {
-        let count = if ways.all { members.all.len() } else { 1 };
+    pub fn new(host: &Host, thread: &Thread, members: &Members, options: ClientOptions) -> Client {
+        let count = if options.all { members.all.len() } else { 1 };
         let nodes = members.all.iter().take(count).map(|m| m.id).collect();
         let links = Links::new(host, thread, members);
-        Client { host: host.clone(), links, nodes, primaries: Arc::default(), ways }
+        Client { host: host.clone(), links, nodes, primaries: Arc::default(), options }
     }
 
     /// Returns the node to send a request for `partition` to.
@@ -68,10 +68,10 @@ impl Client {
     }
 
     /// Refreshes the cached list of primaries. Returns whether every partition has one.
-    pub async fn look(&self) -> bool {
+    pub async fn refresh_primaries(&self) -> bool {
         for node in &self.nodes {
             if let Ok(Reply::Primaries(all)) =
-                self.links.ask(*node, &Request::Primaries, Bytes::new()).await
+                self.links.request(*node, &Request::Primaries, Bytes::new()).await
             {
                 let complete = !all.is_empty() && !all.contains(&0);
                 *self.primaries.lock() = all;
@@ -81,31 +81,42 @@ impl Client {
         false
     }
 
+    /// The released name of [`Self::refresh_primaries`].
+    #[doc(hidden)]
+    pub async fn look(&self) -> bool {
+        self.refresh_primaries().await
+    }
+
     /// Waits until every partition has a primary, then returns the number of partitions.
     pub async fn ready(&self) -> u32 {
-        while !self.look().await {
-            self.host.clock().sleep(PAUSE).await;
+        while !self.refresh_primaries().await {
+            self.host.clock().sleep(RETRY_DELAY).await;
         }
         self.primaries.lock().len() as u32
     }
 
-    async fn ask(&self, partition: u32, request: &Request, body: Bytes) -> (Reply, u32) {
+    async fn send_with_retries(
+        &self,
+        partition: u32,
+        request: &Request,
+        body: Bytes,
+    ) -> (Reply, u32) {
         let mut attempts = 0;
         loop {
             let node = self.node(partition, attempts);
             attempts += 1;
-            let reply = self.links.ask(node, request, body.clone()).await;
+            let reply = self.links.request(node, request, body.clone()).await;
             let reply = reply.unwrap_or(Reply::Refused(Refusal::Unknown));
-            let again = match &reply {
+            let retryable = match &reply {
                 Reply::Refused(Refusal::Unknown) => true,
-                Reply::Refused(Refusal::NotPrimary) => self.ways.insists,
+                Reply::Refused(Refusal::NotPrimary) => self.options.insists,
                 _ => false,
             };
-            if !again || attempts > self.ways.retries {
+            if !retryable || attempts > self.options.retries {
                 return (reply, attempts);
             }
-            self.host.clock().sleep(PAUSE).await;
-            self.look().await;
+            self.host.clock().sleep(RETRY_DELAY).await;
+            self.refresh_primaries().await;
         }
     }
 
@@ -121,19 +132,26 @@ impl Client {
     /// Adds rows to a partition. `body` holds their contents, or placeholder zeroes.
     pub async fn upsert(&self, partition: u32, rows: &Rows, body: Bytes) -> Outcome {
         let request = Request::Upsert { partition, token: 0, rows: rows.clone() };
-        Client::outcome(self.ask(partition, &request, body).await)
+        Client::outcome(self.send_with_retries(partition, &request, body).await)
     }
 
     /// Builds a partition's secondary index.
     pub async fn index(&self, partition: u32) -> Outcome {
-        Client::outcome(self.ask(partition, &Request::Index { partition }, Bytes::new()).await)
+        Client::outcome(
+            self.send_with_retries(partition, &Request::Index { partition }, Bytes::new()).await,
+        )
     }
 
     /// Returns all rows of a partition, or `None` if the scan failed.
     pub async fn scan(&self, partition: u32) -> Option<Vec<Rows>> {
-        match self.ask(partition, &Request::Scan { partition }, Bytes::new()).await.0 {
+        match self.send_with_retries(partition, &Request::Scan { partition }, Bytes::new()).await.0
+        {
             Reply::Rows(batches) => Some(batches),
             _ => None,
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ClientOptions as Ways;

@@ -19,7 +19,7 @@ pub enum Severity {
 }
 
 /// The default lease check interval. A lease update that takes longer is shown in the timeline.
-const NEXT_LOOK_NS: u64 = 500_000_000;
+const DEFAULT_LEASE_CHECK_NS: u64 = 500_000_000;
 
 fn ms(ns: u64) -> String {
     format!("{} ms", host::unit::millis(ns))
@@ -91,7 +91,7 @@ host::events! {
             known_ns: Option<u64>,
         } => match known_ns {
             // A slow update explains why the following ones are rejected.
-            Some(known) if *known > NEXT_LOOK_NS => Story, _ => Fine,
+            Some(known) if *known > DEFAULT_LEASE_CHECK_NS => Story, _ => Fine,
         }, "lease update {} after {}",
             if known_ns.is_some() { "succeeded" } else { "failed" }, ms(*took_ns);
         /// A lease update was rejected because it was based on outdated leases.

@@ -15,7 +15,7 @@ use host::{Class, Host, OpenMode, Work};
 use crate::Config;
 use crate::PAGE;
 use crate::event::GridEvent;
-use crate::shelf::zeroes;
+use crate::page_contents::zeroes;
 
 const FLUSH: Class = Class("log_flush");
 
@@ -25,7 +25,7 @@ pub(crate) struct LogBuffer {
     limit: u64,
     compressed: Ratio,
     bytes: AtomicU64,
-    flushed: AtomicU64,
+    flush_count: AtomicU64,
 }
 
 impl LogBuffer {
@@ -34,33 +34,33 @@ impl LogBuffer {
         let compressed = config.log_compressed;
         let bytes = AtomicU64::new(0);
         let flushed = AtomicU64::new(0);
-        Arc::new(LogBuffer { host: host.clone(), limit, compressed, bytes, flushed })
+        Arc::new(LogBuffer { host: host.clone(), limit, compressed, bytes, flush_count: flushed })
     }
 
     /// Accounts for `bytes` appended to the log, and starts a flush if the buffer is full.
-    pub(crate) fn grew(self: &Arc<Self>, bytes: u64) {
-        let held = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if held < self.limit {
+    pub(crate) fn record_append(self: &Arc<Self>, bytes: u64) {
+        let buffered = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if buffered < self.limit {
             return;
         }
         self.bytes.store(0, Ordering::Relaxed);
-        let own = self.clone();
+        let this = self.clone();
         let thread = self.host.thread("log_flush");
         let sorting = thread.clone();
         drop(thread.spawn("grid_log_flush", async move {
-            sorting.run(Work { kind: "log_flush", bytes: held }, || ()).await;
+            sorting.run(Work { kind: "log_flush", bytes: buffered }, || ()).await;
             // Errors are ignored because nothing depends on this file.
-            if own.write(held).await.is_ok() {
-                own.host.emit(GridEvent::LogFlushed { bytes: held });
+            if this.write(buffered).await.is_ok() {
+                this.host.emit(GridEvent::LogFlushed { bytes: buffered });
             }
         }));
     }
 
-    async fn write(&self, held: u64) -> io::Result<()> {
-        let number = self.flushed.fetch_add(1, Ordering::Relaxed);
+    async fn write(&self, buffered: u64) -> io::Result<()> {
+        let number = self.flush_count.fetch_add(1, Ordering::Relaxed);
         let disk = self.host.disk();
         let file = disk.open(&format!("sorted/{number:06}"), OpenMode::Fresh).await?;
-        let pages = (held * u64::from(self.compressed.0) / 1_000_000).div_ceil(PAGE);
+        let pages = (buffered * u64::from(self.compressed.0) / 1_000_000).div_ceil(PAGE);
         for from in (0..pages).step_by(64) {
             file.append(FLUSH, zeroes((pages - from).min(64) as usize)).await?;
         }

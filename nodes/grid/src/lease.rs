@@ -17,7 +17,7 @@ use host::unit::nanos;
 use raft_driver::rope::Numbers;
 
 /// How long an offered lease waits to be accepted.
-const OFFERED: Duration = Duration::from_secs(120);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The lease of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,41 +25,41 @@ pub(crate) struct Lease {
     pub(crate) holder: u64,
     /// The time of the offer, which identifies the lease.
     pub(crate) token: u64,
-    pub(crate) until: u64,
+    pub(crate) expires_at: u64,
     pub(crate) accepted: bool,
 }
 
 /// A candidate's response to a lease offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
-    Accepts,
+pub(crate) enum OfferResponse {
+    Accepted,
     /// The offer should go to the given node, which leads the Raft group.
-    Passes(u64),
+    Redirected(u64),
 }
 
 /// For each partition, the token of the offered lease and the candidate's response.
-pub(crate) type Sayings = BTreeMap<u32, (u64, Said)>;
+pub(crate) type OfferResponses = BTreeMap<u32, (u64, OfferResponse)>;
 
 /// The inputs to a lease renewal.
-pub(crate) struct Terms<'a> {
+pub(crate) struct RenewalParams<'a> {
     /// How long a lease lasts.
     pub(crate) interval: Duration,
     /// The number of partitions. `replicas` returns each one's nodes, the preferred one first.
     pub(crate) partitions: u32,
     pub(crate) replicas: &'a dyn Fn(u32) -> Vec<u64>,
     /// Returns whether a node is alive.
-    pub(crate) lives: &'a dyn Fn(u64) -> bool,
+    pub(crate) is_alive: &'a dyn Fn(u64) -> bool,
     /// Injected bug: a dead node's leases are reassigned before they expire.
-    pub(crate) early: bool,
+    pub(crate) reassign_early: bool,
 }
 
-impl Terms<'_> {
+impl RenewalParams<'_> {
     /// Picks the node to offer a lease to: the last holder if it is alive, otherwise a live
     /// replica.
     fn candidate(&self, partition: u32, last: Option<u64>) -> u64 {
-        let lives = |id: &u64| (self.lives)(*id);
+        let is_alive = |id: &u64| (self.is_alive)(*id);
         let replicas = (self.replicas)(partition);
-        let living = last.filter(lives).or_else(|| replicas.iter().copied().find(lives));
+        let living = last.filter(is_alive).or_else(|| replicas.iter().copied().find(is_alive));
         living.or(last).unwrap_or(replicas[0])
     }
 }
@@ -70,8 +70,8 @@ pub(crate) struct Leases(pub(crate) Vec<Lease>);
 
 impl Lease {
     /// Returns whether the lease is accepted and has not expired.
-    pub(crate) fn holds(&self, now: Wall) -> bool {
-        self.accepted && self.until > now.0
+    pub(crate) fn is_valid(&self, now: Wall) -> bool {
+        self.accepted && self.expires_at > now.0
     }
 }
 
@@ -81,7 +81,7 @@ impl Leases {
         for lease in &self.0 {
             out.put_u64_le(lease.holder);
             out.put_u64_le(lease.token);
-            out.put_u64_le(lease.until);
+            out.put_u64_le(lease.expires_at);
             out.put_u8(lease.accepted.into());
         }
         out.freeze()
@@ -93,7 +93,7 @@ impl Leases {
             let holder = n.u64()?;
             let token = n.u64()?;
             let until = n.u64()?;
-            Some(Lease { holder, token, until, accepted: n.u8()? != 0 })
+            Some(Lease { holder, token, expires_at: until, accepted: n.u8()? != 0 })
         };
         Leases(std::iter::from_fn(lease).collect())
     }
@@ -103,39 +103,44 @@ impl Leases {
     pub(crate) fn renewed(
         &self,
         now: Wall,
-        terms: &Terms<'_>,
-        said: &Sayings,
+        params: &RenewalParams<'_>,
+        responses: &OfferResponses,
     ) -> Option<(Leases, Vec<(u32, u64)>)> {
-        let mut ended = Vec::new();
-        let until = now.0 + nanos(terms.interval);
-        let next = (0..terms.partitions).map(|partition| {
+        let mut expired = Vec::new();
+        let until = now.0 + nanos(params.interval);
+        let next = (0..params.partitions).map(|partition| {
             let old = self.0.get(partition as usize);
-            let candidate = || terms.candidate(partition, old.map(|old| old.holder));
+            let candidate = || params.candidate(partition, old.map(|old| old.holder));
             let offer = |holder| {
                 let token = old.map_or(now.0, |old| now.0.max(old.token + 1));
-                Lease { holder, token, until: now.0 + nanos(OFFERED), accepted: false }
+                Lease { holder, token, expires_at: now.0 + nanos(OFFER_TIMEOUT), accepted: false }
             };
             let Some(old) = old else { return (offer(candidate()), true) };
-            let lives = (terms.lives)(old.holder);
-            let saying = said.get(&partition).filter(|(token, _)| *token == old.token);
-            match saying.map(|(_, said)| *said) {
-                _ if old.until <= now.0 => {
-                    ended.push((partition, candidate()));
+            let is_alive = (params.is_alive)(old.holder);
+            let response = responses.get(&partition).filter(|(token, _)| *token == old.token);
+            match response.map(|(_, responses)| *responses) {
+                _ if old.expires_at <= now.0 => {
+                    expired.push((partition, candidate()));
                     (offer(candidate()), true)
                 }
-                _ if old.accepted && !lives && terms.early => (offer(candidate()), true),
-                _ if old.accepted && !lives => (*old, false),
-                _ if old.accepted => {
-                    (Lease { until, ..*old }, old.until < now.0 + nanos(terms.interval) / 2)
+                _ if old.accepted && !is_alive && params.reassign_early => {
+                    (offer(candidate()), true)
                 }
-                Some(Said::Accepts) => (Lease { until, accepted: true, ..*old }, true),
-                Some(Said::Passes(leader)) => (offer(leader), true),
-                None if !lives => (offer(candidate()), true),
+                _ if old.accepted && !is_alive => (*old, false),
+                _ if old.accepted => (
+                    Lease { expires_at: until, ..*old },
+                    old.expires_at < now.0 + nanos(params.interval) / 2,
+                ),
+                Some(OfferResponse::Accepted) => {
+                    (Lease { expires_at: until, accepted: true, ..*old }, true)
+                }
+                Some(OfferResponse::Redirected(leader)) => (offer(leader), true),
+                None if !is_alive => (offer(candidate()), true),
                 None => (*old, false),
             }
         });
         let (next, due): (Vec<Lease>, Vec<bool>) = next.unzip();
-        due.contains(&true).then_some((Leases(next), ended))
+        due.contains(&true).then_some((Leases(next), expired))
     }
 }
 
@@ -147,61 +152,69 @@ mod tests {
 
     /// Renews five-second leases of two partitions while node `dead` is down. Each partition has
     /// three consecutive replicas.
-    fn without(
-        gone: u64,
+    fn renew_with_dead_node(
+        dead: u64,
         leases: &Leases,
         now: u64,
-        said: &Sayings,
+        responses: &OfferResponses,
     ) -> Option<(Leases, Vec<(u32, u64)>)> {
-        let terms = Terms {
+        let params = RenewalParams {
             interval: Duration::from_secs(5),
             partitions: 2,
             replicas: &|p| (u64::from(p) + 1..u64::from(p) + 4).collect(),
-            lives: &|node| node != gone,
-            early: false,
+            is_alive: &|node| node != dead,
+            reassign_early: false,
         };
-        leases.renewed(Wall(now), &terms, said)
+        leases.renewed(Wall(now), &params, responses)
     }
 
-    fn next(leases: &Leases, now: u64, said: &Sayings) -> Option<(Leases, Vec<(u32, u64)>)> {
-        without(0, leases, now, said)
+    fn renew(
+        leases: &Leases,
+        now: u64,
+        responses: &OfferResponses,
+    ) -> Option<(Leases, Vec<(u32, u64)>)> {
+        renew_with_dead_node(0, leases, now, responses)
     }
 
     #[test]
     fn lease_is_offered_accepted_and_renewed() {
-        let (offered, _) = next(&Leases::default(), 10 * S, &Sayings::new()).expect("offers");
-        assert!(offered.0.iter().all(|lease| !lease.accepted && !lease.holds(Wall(10 * S))));
-        assert_eq!(next(&offered, 11 * S, &Sayings::new()), None);
-        let said = Sayings::from([(0, (10 * S, Said::Accepts)), (1, (10 * S, Said::Passes(5)))]);
-        let (mixed, _) = next(&offered, 11 * S, &said).expect("an update is due");
-        assert_eq!((mixed.0[0].until, mixed.0[0].accepted), (16 * S, true));
+        let (offered, _) =
+            renew(&Leases::default(), 10 * S, &OfferResponses::new()).expect("offers");
+        assert!(offered.0.iter().all(|lease| !lease.accepted && !lease.is_valid(Wall(10 * S))));
+        assert_eq!(renew(&offered, 11 * S, &OfferResponses::new()), None);
+        let responses = OfferResponses::from([
+            (0, (10 * S, OfferResponse::Accepted)),
+            (1, (10 * S, OfferResponse::Redirected(5))),
+        ]);
+        let (mixed, _) = renew(&offered, 11 * S, &responses).expect("an update is due");
+        assert_eq!((mixed.0[0].expires_at, mixed.0[0].accepted), (16 * S, true));
         assert_eq!((mixed.0[1].holder, mixed.0[1].accepted), (5, false));
         assert!(mixed.0[1].token > offered.0[1].token);
-        assert_eq!(next(&mixed, 13 * S, &said), None);
-        let (later, ended) = next(&mixed, 14 * S, &said).expect("less than half is left");
-        assert_eq!((later.0[0].until, later.0[0].token, ended), (19 * S, 10 * S, vec![]));
+        assert_eq!(renew(&mixed, 13 * S, &responses), None);
+        let (later, expired) = renew(&mixed, 14 * S, &responses).expect("less than half is left");
+        assert_eq!((later.0[0].expires_at, later.0[0].token, expired), (19 * S, 10 * S, vec![]));
         assert_eq!(Leases::decode(&later.encode()), later);
     }
 
     #[test]
     fn expired_lease_gets_a_new_token() {
-        let lease = Lease { holder: 3, token: S, until: 6 * S, accepted: true };
+        let lease = Lease { holder: 3, token: S, expires_at: 6 * S, accepted: true };
         let leases = Leases(vec![lease; 2]);
-        let (new, ended) = next(&leases, 7 * S, &Sayings::new()).expect("offers");
-        assert_eq!(ended, [(0, 3), (1, 3)]);
+        let (new, expired) = renew(&leases, 7 * S, &OfferResponses::new()).expect("offers");
+        assert_eq!(expired, [(0, 3), (1, 3)]);
         assert_eq!((new.0[0].holder, new.0[0].token, new.0[0].accepted), (3, 7 * S, false));
     }
 
     #[test]
     fn dead_node_keeps_its_lease_until_it_expires() {
-        let lease = |holder| Lease { holder, token: S, until: 6 * S, accepted: true };
+        let lease = |holder| Lease { holder, token: S, expires_at: 6 * S, accepted: true };
         let leases = Leases(vec![lease(1), lease(2)]);
-        let (later, _) =
-            without(1, &leases, 5 * S, &Sayings::new()).expect("the live node's lease is renewed");
-        assert_eq!((later.0[0].until, later.0[1].until), (6 * S, 10 * S));
-        let (passed, ended) =
-            without(1, &later, 7 * S, &Sayings::new()).expect("one lease has expired");
-        assert_eq!((passed.0[0].holder, ended), (2, vec![(0, 2)]));
-        assert_eq!(passed.0[1].holder, 2);
+        let (later, _) = renew_with_dead_node(1, &leases, 5 * S, &OfferResponses::new())
+            .expect("the live node's lease is renewed");
+        assert_eq!((later.0[0].expires_at, later.0[1].expires_at), (6 * S, 10 * S));
+        let (reassigned, expired) = renew_with_dead_node(1, &later, 7 * S, &OfferResponses::new())
+            .expect("one lease has expired");
+        assert_eq!((reassigned.0[0].holder, expired), (2, vec![(0, 2)]));
+        assert_eq!(reassigned.0[1].holder, 2);
     }
 }

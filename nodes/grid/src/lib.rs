@@ -21,7 +21,6 @@
 //! fsynced when a checkpoint requires it. With one replica, a power loss discards everything
 //! written since then.
 
-mod alive;
 mod call;
 mod checkpoint;
 pub mod client;
@@ -30,26 +29,27 @@ pub mod event;
 mod flush;
 mod lease;
 mod link;
-mod machine;
+mod liveness;
 mod memory;
 mod meta;
 mod node;
-mod patience;
-mod place;
+mod page_contents;
+mod placement;
 mod region;
 pub mod rows;
 mod serve;
-mod shelf;
+mod state_machine;
 mod store;
 pub mod stream;
 mod throttle;
+mod timeout;
 mod tree;
 mod updater;
 mod wire;
 
 pub use config::Config;
 pub use node::run;
-pub use place::META;
+pub use placement::META;
 
 /// Injectable bugs that the checks must catch. Raft bugs are tested with other nodes.
 pub const PLANTS: &[(&str, &str)] = &[

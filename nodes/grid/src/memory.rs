@@ -17,28 +17,30 @@ use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use crate::Config;
 use crate::PAGE;
 use crate::event::GridEvent;
-use crate::place::STRIPES;
-use crate::region::{Region, Touched};
-use crate::shelf::Shelf;
-use crate::store::{Pages, Way};
-use crate::throttle::{HARD, Progress, SOFT, State, Throttle, is_scarce};
+use crate::page_contents::PageContents;
+use crate::placement::STRIPES;
+use crate::region::{PageEffects, Region};
+use crate::store::{ApplyMode, Pages};
+use crate::throttle::{
+    HARD_LIMIT, MemoryUsage, Progress, SOFT_LIMIT, Throttle, is_buffer_nearly_full,
+};
 
 /// The maximum number of pages that one row dirties: the table's last page, plus a leaf and its new
 /// sibling in each of three trees.
 const ROW_PAGES: u32 = 7;
 
 /// The minimum park time. Shorter waits are not worth a syscall.
-const PARK_LEAST: Duration = Duration::from_micros(10);
+const MIN_PARK: Duration = Duration::from_micros(10);
 /// How often the time spent throttled is measured.
-const LOOK: Duration = Duration::from_secs(1);
-const STATED: Duration = Duration::from_secs(10);
+const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const THROTTLE_EVENT_INTERVAL: Duration = Duration::from_secs(10);
 /// `Throttled` is emitted if writers were parked for more than this fraction of the time, in
 /// thousandths.
-const NOTABLE: u64 = 200;
+const THROTTLE_EVENT_THRESHOLD: u64 = 200;
 /// Stands for the remaining steps of work whose CPU time has already been charged.
-const PAID: Work = Work { kind: "paid", bytes: 0 };
+const ALREADY_CHARGED: Work = Work { kind: "paid", bytes: 0 };
 /// The delay between attempts to write to a full disk.
-const ROOM_PAUSE: Duration = Duration::from_millis(100);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the path of a partition's main page file.
 pub(crate) fn page_file(partition: u32) -> String {
@@ -49,44 +51,44 @@ struct Inner {
     region: Region,
     throttle: Throttle,
     running: Option<Progress>,
-    replaces: bool,
+    eviction_started: bool,
     /// The total time that writers were parked since `last_check`.
     parked: Duration,
-    looked: Mono,
-    stated: Option<Mono>,
+    last_check: Mono,
+    last_event: Option<Mono>,
     /// The number of pages that were corrupt when read back.
-    harmed: u64,
+    corrupt_pages: u64,
 }
 
 /// The page memory of one node.
-pub(crate) struct Memory {
+pub(crate) struct PageMemory {
     pub(crate) host: Host,
     /// The partitions stored on this node, in the same order as `files`.
     pub(crate) partitions: Vec<u32>,
     files: Vec<File>,
     pub(crate) capacity: u32,
-    buffer: u32,
+    buffer_capacity: u32,
     /// The number of dirty pages at which writers block.
     limit: u32,
     inner: Mutex<Inner>,
-    gate: RwLock<()>,
+    checkpoint_lock: RwLock<()>,
     /// Notified when a checkpoint makes room for more dirty pages.
-    room: Notify,
+    space_available: Notify,
     /// Notified when the dirty page count requires a checkpoint.
-    pub(crate) needed: Notify,
+    pub(crate) checkpoint_needed: Notify,
     /// Notified when throttled writers can resume.
-    relief: Notify,
+    unthrottled: Notify,
     /// The host memory reserved for pages, the checkpoint buffer and the log buffer.
-    _claims: [Reservation; 3],
+    _reservations: [Reservation; 3],
 }
 
-impl Memory {
+impl PageMemory {
     /// Opens the page files of `partitions` and reserves memory.
     pub(crate) async fn open(
         host: &Host,
         config: &Config,
         partitions: Vec<u32>,
-    ) -> io::Result<Arc<Memory>> {
+    ) -> io::Result<Arc<PageMemory>> {
         let mut files = Vec::new();
         for partition in &partitions {
             let mode = OpenMode::CreateIfMissing;
@@ -99,44 +101,44 @@ impl Memory {
             claim("log buffer", config.log_buffer.0)?,
         ];
         let capacity = config.pages as u32;
-        let limit = if host.planted(Plant("dirty_limit_passed")) { 970 } else { HARD };
+        let limit = if host.planted(Plant("dirty_limit_passed")) { 970 } else { HARD_LIMIT };
         let inner = Inner {
             region: Region::new(capacity, partitions.len()),
             throttle: Throttle::new(config.throttling),
             running: None,
-            replaces: false,
+            eviction_started: false,
             parked: Duration::ZERO,
-            looked: host.now(),
-            stated: None,
-            harmed: 0,
+            last_check: host.now(),
+            last_event: None,
+            corrupt_pages: 0,
         };
-        Ok(Arc::new(Memory {
+        Ok(Arc::new(PageMemory {
             host: host.clone(),
             partitions,
             files,
             capacity,
-            buffer: (config.checkpoint_buffer.0 / PAGE) as u32,
+            buffer_capacity: (config.checkpoint_buffer.0 / PAGE) as u32,
             limit: (u64::from(capacity) * limit / 1_000) as u32,
             inner: Mutex::new(inner),
-            gate: RwLock::new(()),
-            room: Notify::new(),
-            needed: Notify::new(),
-            relief: Notify::new(),
-            _claims: claims,
+            checkpoint_lock: RwLock::new(()),
+            space_available: Notify::new(),
+            checkpoint_needed: Notify::new(),
+            unthrottled: Notify::new(),
+            _reservations: claims,
         }))
     }
 
     /// The number of dirty pages at which a checkpoint is due.
-    fn soft(&self) -> u32 {
-        (u64::from(self.capacity) * SOFT / 1_000) as u32
+    fn soft_limit(&self) -> u32 {
+        (u64::from(self.capacity) * SOFT_LIMIT / 1_000) as u32
     }
 
     /// Runs `job` in replay mode: the file's pages are already on disk, so using them costs
     /// nothing.
-    pub(crate) fn recall(&self, file: usize, job: impl FnOnce(&mut Pages<'_>)) {
+    pub(crate) fn replay(&self, file: usize, job: impl FnOnce(&mut Pages<'_>)) {
         let region = &mut self.inner.lock().region;
-        let mut touched = Touched::default();
-        job(&mut Pages { region, file, way: Way::Recalled, touched: &mut touched });
+        let mut effects = PageEffects::default();
+        job(&mut Pages { region, file, mode: ApplyMode::Replay, effects: &mut effects });
     }
 
     /// Calls `job` for each of `steps` steps, each of which changes the pages of at most one row.
@@ -151,30 +153,33 @@ impl Memory {
     ) -> io::Result<()> {
         let mut step = 0;
         while step < steps {
-            let guard = self.gate.read().await;
-            let room = self.room.notified();
+            let guard = self.checkpoint_lock.read().await;
+            let room = self.space_available.notified();
             if self.is_full(&self.inner.lock()) {
                 drop(guard);
-                self.needed.notify_one();
+                self.checkpoint_needed.notify_one();
                 room.await;
                 continue;
             }
-            let touched = thread.run(work, || {
+            let effects = thread.run(work, || {
                 let mut inner = self.inner.lock();
-                let mut touched = Touched::default();
+                let mut effects = PageEffects::default();
                 while step < steps && !self.is_full(&inner) {
                     let region = &mut inner.region;
-                    job(step, &mut Pages { region, file, way: Way::New, touched: &mut touched });
+                    job(
+                        step,
+                        &mut Pages { region, file, mode: ApplyMode::New, effects: &mut effects },
+                    );
                     step += 1;
                 }
-                touched
+                effects
             });
-            let touched = touched.await;
+            let effects = effects.await;
             drop(guard);
-            if touched != Touched::default() {
-                self.pay(file, &touched).await?;
+            if effects != PageEffects::default() {
+                self.do_io_and_throttle(file, &effects).await?;
             }
-            work = PAID;
+            work = ALREADY_CHARGED;
         }
         Ok(())
     }
@@ -182,51 +187,55 @@ impl Memory {
     /// Returns whether one more row could exceed the dirty limit or overflow the checkpoint buffer.
     fn is_full(&self, inner: &Inner) -> bool {
         inner.region.dirty() + ROW_PAGES > self.limit
-            || inner.region.buffered() + ROW_PAGES > self.buffer
+            || inner.region.buffered() + ROW_PAGES > self.buffer_capacity
     }
 
     /// Returns the bytes that a checkpoint writes for `pages`.
     pub(crate) fn contents(&self, file: usize, pages: &[u32]) -> Chunks {
-        self.inner.lock().region.shelf(file).contents(pages)
+        self.inner.lock().region.contents(file).checkpoint_bytes(pages)
     }
 
     /// Verifies the checksums of pages read from disk and counts the failures.
-    pub(crate) fn compare(&self, file: usize, read: &Chunks) {
+    pub(crate) fn verify(&self, file: usize, read: &Chunks) {
         let mut inner = self.inner.lock();
-        inner.harmed += inner.region.shelf(file).harmed(read);
+        inner.corrupt_pages += inner.region.contents(file).count_corrupt(read);
     }
 
     /// Returns the mismatches that `job` finds in a file's pages, plus the corrupt pages read from
     /// disk.
-    pub(crate) fn amiss(&self, file: usize, job: impl FnOnce(&Shelf) -> u64) -> u64 {
+    pub(crate) fn count_mismatches(
+        &self,
+        file: usize,
+        job: impl FnOnce(&PageContents) -> u64,
+    ) -> u64 {
         let inner = self.inner.lock();
-        job(inner.region.shelf(file)) + inner.harmed
+        job(inner.region.contents(file)) + inner.corrupt_pages
     }
 
     /// Performs the page reads and eviction writes in `effects`, then parks the writer if it is
     /// throttled.
-    async fn pay(&self, file: usize, touched: &Touched) -> io::Result<()> {
+    async fn do_io_and_throttle(&self, file: usize, effects: &PageEffects) -> io::Result<()> {
         // Subscribe first, so that a notification during the I/O is not missed.
-        let relieved = self.relief.notified();
-        let wait = self.settle(touched);
-        for (file, page) in &touched.wrote {
+        let unthrottled = self.unthrottled.notified();
+        let wait = self.account_for(effects);
+        for (file, page) in &effects.write_backs {
             let file = *file as usize;
             let at = u64::from(*page) * PAGE;
-            let said = self.contents(file, &[*page]);
-            match self.files[file].write_at(Class("replace"), vec![(at, said)]).await {
+            let contents = self.contents(file, &[*page]);
+            match self.files[file].write_at(Class("replace"), vec![(at, contents)]).await {
                 // A full disk is ignored: the checkpoint also writes this page, and waits for
                 // space.
                 Err(error) if !is_full(&error) => return Err(error),
                 _ => {}
             }
         }
-        for _ in 0..touched.read {
+        for _ in 0..effects.read {
             self.files[file].read_at(0, PAGE).await?;
         }
-        if wait >= PARK_LEAST {
+        if wait >= MIN_PARK {
             let clock = self.host.clock();
             let began = clock.now();
-            let _ = clock.within(wait, relieved).await;
+            let _ = clock.within(wait, unthrottled).await;
             self.inner.lock().parked += clock.now().since(began);
         }
         Ok(())
@@ -234,33 +243,35 @@ impl Memory {
 
     /// Updates the checkpoint and throttling state for `effects`, and returns how long the writer
     /// must park.
-    fn settle(&self, touched: &Touched) -> Duration {
+    fn account_for(&self, effects: &PageEffects) -> Duration {
         let now = self.host.now();
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        if touched.replaced && !std::mem::replace(&mut inner.replaces, true) {
+        if effects.evicted && !std::mem::replace(&mut inner.eviction_started, true) {
             self.host.emit(GridEvent::ReplacementStarted);
         }
         let dirty = inner.region.dirty();
-        if dirty >= self.soft() && inner.running.is_none() {
-            self.needed.notify_one();
+        if dirty >= self.soft_limit() && inner.running.is_none() {
+            self.checkpoint_needed.notify_one();
         }
-        let state = State {
+        let state = MemoryUsage {
             dirty,
             capacity: self.capacity,
             buffered: inner.region.buffered(),
-            buffer: self.buffer,
+            buffer_capacity: self.buffer_capacity,
             writers: STRIPES as u32,
         };
-        let wait = inner.throttle.park(now, touched.dirtied, state, inner.running.as_ref());
-        let passed = now.since(inner.looked);
-        let silent = inner.stated.is_none_or(|stated| now.since(stated) >= STATED);
-        if passed >= LOOK && silent {
-            let share = inner.parked.as_micros() * 1_000 / (passed.as_micros() * STRIPES as u128);
-            (inner.parked, inner.looked) = (Duration::ZERO, now);
-            if share as u64 > NOTABLE {
-                inner.stated = Some(now);
-                let parked = (share as u64).min(1_000);
+        let wait = inner.throttle.park(now, effects.dirtied, state, inner.running.as_ref());
+        let elapsed = now.since(inner.last_check);
+        let event_allowed =
+            inner.last_event.is_none_or(|stated| now.since(stated) >= THROTTLE_EVENT_INTERVAL);
+        if elapsed >= THROTTLE_CHECK_INTERVAL && event_allowed {
+            let fraction =
+                inner.parked.as_micros() * 1_000 / (elapsed.as_micros() * STRIPES as u128);
+            (inner.parked, inner.last_check) = (Duration::ZERO, now);
+            if fraction as u64 > THROTTLE_EVENT_THRESHOLD {
+                inner.last_event = Some(now);
+                let parked = (fraction as u64).min(1_000);
                 self.host.emit(GridEvent::Throttled { parked, dirty: dirty.into() });
             }
         }
@@ -268,8 +279,8 @@ impl Memory {
     }
 
     /// Takes the checkpoint lock exclusively, blocking all page changes.
-    pub(crate) async fn close(&self) -> RwLockWriteGuard<'_, ()> {
-        self.gate.write().await
+    pub(crate) async fn block_writers(&self) -> RwLockWriteGuard<'_, ()> {
+        self.checkpoint_lock.write().await
     }
 
     /// Marks each file's dirty pages for a checkpoint and returns them. The caller must have
@@ -279,35 +290,36 @@ impl Memory {
         let ratio = f64::from(inner.region.dirty()) / f64::from(self.capacity);
         let pages = inner.region.begin_checkpoint();
         let count = pages.iter().map(|file| file.len() as u32).sum();
-        inner.running = Some(inner.throttle.begins(began, count, ratio));
+        inner.running = Some(inner.throttle.begin_checkpoint(began, count, ratio));
         if !self.host.planted(Plant("room_untold")) {
-            self.room.notify_waiters();
+            self.space_available.notify_waiters();
         }
         pages
     }
 
     /// Takes up to `limit` pages to write next, in order. If the checkpoint buffer is nearly full,
     /// pages copied there come first.
-    pub(crate) fn next_pages(&self, file: usize, left: &mut Vec<u32>, most: usize) -> Vec<u32> {
+    pub(crate) fn next_pages(&self, file: usize, left: &mut Vec<u32>, limit: usize) -> Vec<u32> {
         let region = &self.inner.lock().region;
-        let most = most.min(left.len());
-        if is_scarce(region.buffered(), self.buffer) {
+        let limit = limit.min(left.len());
+        if is_buffer_nearly_full(region.buffered(), self.buffer_capacity) {
             left.sort_by_key(|page| !region.is_copied(file, *page));
         }
-        left.drain(..most).collect()
+        left.drain(..limit).collect()
     }
 
     /// Records that the checkpoint has written `pages`.
-    pub(crate) fn written(&self, file: usize, pages: &[u32]) {
+    pub(crate) fn record_written(&self, file: usize, pages: &[u32]) {
         let mut inner = self.inner.lock();
-        let was = is_scarce(inner.region.buffered(), self.buffer);
+        let was_nearly_full = is_buffer_nearly_full(inner.region.buffered(), self.buffer_capacity);
         let full = self.is_full(&inner);
-        inner.region.written(file, pages);
-        if was && !is_scarce(inner.region.buffered(), self.buffer) {
-            self.relief.notify_waiters();
+        inner.region.record_written(file, pages);
+        if was_nearly_full && !is_buffer_nearly_full(inner.region.buffered(), self.buffer_capacity)
+        {
+            self.unthrottled.notify_waiters();
         }
         if full && !self.is_full(&inner) {
-            self.room.notify_waiters();
+            self.space_available.notify_waiters();
         }
         if let Some(running) = &mut inner.running {
             running.written += pages.len() as u32;
@@ -315,7 +327,7 @@ impl Memory {
     }
 
     /// Records that the checkpoint has fsynced `pages` more pages.
-    pub(crate) fn synced(&self, pages: usize) {
+    pub(crate) fn record_synced(&self, pages: usize) {
         if let Some(running) = &mut self.inner.lock().running {
             running.synced += pages as u32;
         }
@@ -325,17 +337,17 @@ impl Memory {
     pub(crate) fn end_checkpoint(&self, writing: Duration, syncing: Duration) {
         let mut inner = self.inner.lock();
         let pages = inner.running.take().map_or(0, |running| running.pages);
-        inner.throttle.learns(pages, writing, syncing);
-        self.relief.notify_waiters();
+        inner.throttle.record_checkpoint(pages, writing, syncing);
+        self.unthrottled.notify_waiters();
     }
 
     /// Whether the dirty page count requires a checkpoint.
-    pub(crate) fn is_needy(&self) -> bool {
-        self.inner.lock().region.dirty() >= self.soft()
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        self.inner.lock().region.dirty() >= self.soft_limit()
     }
 
     /// Whether a checkpoint is in progress.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(crate) fn is_checkpointing(&self) -> bool {
         self.inner.lock().running.is_some()
     }
 
@@ -345,25 +357,25 @@ impl Memory {
     }
 
     /// Retries `attempt` for as long as it fails because the disk is full.
-    pub(crate) async fn with_room<T, F>(&self, attempt: impl Fn() -> F) -> io::Result<T>
+    pub(crate) async fn retry_while_disk_full<T, F>(&self, attempt: impl Fn() -> F) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,
     {
-        let mut waits = false;
+        let mut waiting = false;
         loop {
             match attempt().await {
                 Err(error) if is_full(&error) => {}
                 done => {
-                    if waits {
+                    if waiting {
                         self.host.emit(GridEvent::PagesRoom);
                     }
                     return done;
                 }
             }
-            if !std::mem::replace(&mut waits, true) {
+            if !std::mem::replace(&mut waiting, true) {
                 self.host.emit(GridEvent::PagesWait);
             }
-            self.host.clock().sleep(ROOM_PAUSE).await;
+            self.host.clock().sleep(DISK_FULL_RETRY_DELAY).await;
         }
     }
 }

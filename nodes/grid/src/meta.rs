@@ -20,32 +20,32 @@ use crate::lease::Leases;
 
 /// This node's copy of the leases.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct LocalLeases {
     value: Mutex<(Bytes, Arc<Leases>)>,
     /// When the value last changed on this node, in nanoseconds.
-    since: AtomicU64,
+    changed_at: AtomicU64,
     pub(crate) changed: Notify,
 }
 
-impl Known {
+impl LocalLeases {
     /// Returns the encoded value and the decoded leases.
     pub(crate) fn get(&self) -> (Bytes, Arc<Leases>) {
         self.value.lock().clone()
     }
 
     /// When the value last changed on this node.
-    pub(crate) fn since(&self) -> Mono {
-        Mono(self.since.load(Ordering::Relaxed))
+    pub(crate) fn changed_at(&self) -> Mono {
+        Mono(self.changed_at.load(Ordering::Relaxed))
     }
 }
 
 /// The number of results kept to deduplicate retried commands.
-const REMEMBERED: usize = 1_000;
+const DEDUP_WINDOW: usize = 1_000;
 
 /// Encodes a compare-and-swap from `old` to `new`. `id` must be unique.
-pub(crate) fn swap(number: u64, old: &[u8], new: &[u8]) -> Bytes {
+pub(crate) fn swap(id: u64, old: &[u8], new: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(12 + old.len() + new.len());
-    out.put_u64_le(number);
+    out.put_u64_le(id);
     out.put_u32_le(old.len() as u32);
     out.put_slice(old);
     out.put_slice(new);
@@ -53,33 +53,36 @@ pub(crate) fn swap(number: u64, old: &[u8], new: &[u8]) -> Bytes {
 }
 
 /// Returns whether `response` reports a successful swap.
-pub(crate) fn swapped(answer: &[u8]) -> bool {
-    answer == [1]
+pub(crate) fn swapped(response: &[u8]) -> bool {
+    response == [1]
 }
 
 /// The metastorage's state machine.
 pub(crate) struct Metastorage {
     now: Box<dyn Fn() -> Mono + Send>,
-    known: Arc<Known>,
+    leases: Arc<LocalLeases>,
     /// The ids of recent commands, and whether each swap succeeded.
-    done: VecDeque<(u64, bool)>,
+    recent_results: VecDeque<(u64, bool)>,
 }
 
 impl Metastorage {
     /// Creates a state machine that updates `leases` and reads the time from `now`.
-    pub(crate) fn new(known: &Arc<Known>, now: impl Fn() -> Mono + Send + 'static) -> Metastorage {
-        Metastorage { now: Box::new(now), known: known.clone(), done: VecDeque::new() }
+    pub(crate) fn new(
+        leases: &Arc<LocalLeases>,
+        now: impl Fn() -> Mono + Send + 'static,
+    ) -> Metastorage {
+        Metastorage { now: Box::new(now), leases: leases.clone(), recent_results: VecDeque::new() }
     }
 
     fn swap(&self, old: Option<&[u8]>, new: Bytes) -> bool {
-        let mut known = self.known.value.lock();
+        let mut known = self.leases.value.lock();
         if old != Some(&known.0[..]) {
             return false;
         }
         *known = (new.clone(), Arc::new(Leases::decode(&new)));
         drop(known);
-        self.known.since.store((self.now)().0, Ordering::Relaxed);
-        self.known.changed.notify_waiters();
+        self.leases.changed_at.store((self.now)().0, Ordering::Relaxed);
+        self.leases.changed.notify_waiters();
         true
     }
 }
@@ -87,16 +90,17 @@ impl Metastorage {
 impl StateMachine for Metastorage {
     fn apply(&mut self, _: u64, _: u64, context: &Bytes, _: &Bytes) -> Bytes {
         let mut n = Numbers(context);
-        let number = n.u64().unwrap_or(0);
-        let before = self.done.iter().rfind(|(known, _)| *known == number).map(|(_, done)| *done);
+        let id = n.u64().unwrap_or(0);
+        let before =
+            self.recent_results.iter().rfind(|(known, _)| *known == id).map(|(_, done)| *done);
         let done = before.unwrap_or_else(|| {
             let old = n.u32().and_then(|len| n.bytes(len as usize));
             let done = self.swap(old, context.slice(context.len() - n.0.len()..));
-            self.done.push_back((number, done));
+            self.recent_results.push_back((id, done));
             done
         });
-        if self.done.len() > REMEMBERED {
-            self.done.pop_front();
+        if self.recent_results.len() > DEDUP_WINDOW {
+            self.recent_results.pop_front();
         }
         Bytes::copy_from_slice(&[done.into()])
     }
@@ -110,12 +114,12 @@ impl StateMachine for Metastorage {
     }
 
     fn state_hash(&self) -> u64 {
-        let known = self.known.value.lock();
+        let known = self.leases.value.lock();
         chain(GENESIS, 0, known.0.len() as u64, crc32fast::hash(&known.0), 0)
     }
 
     fn size(&self) -> u64 {
-        self.known.value.lock().0.len() as u64
+        self.leases.value.lock().0.len() as u64
     }
 }
 
@@ -125,17 +129,17 @@ mod tests {
 
     #[test]
     fn swap_needs_the_current_value_and_is_deduplicated() {
-        let known = Arc::new(Known::default());
+        let known = Arc::new(LocalLeases::default());
         let mut machine = Metastorage::new(&known, || Mono(5));
-        let mut does = |number, old: &[u8], new: &[u8]| {
-            swapped(&machine.apply(1, 1, &swap(number, old, new), &Bytes::new()))
+        let mut try_swap = |id, old: &[u8], new: &[u8]| {
+            swapped(&machine.apply(1, 1, &swap(id, old, new), &Bytes::new()))
         };
-        assert!(does(1, b"", b"one"));
-        assert!(!does(2, b"", b"two"));
-        assert!(does(1, b"", b"one"), "a retry gets the original result");
-        assert!(does(3, b"one", b""));
-        assert!(!does(2, b"", b"two"), "a retry gets the original result");
-        assert!(does(4, b"", b"three"));
-        assert_eq!((&known.get().0[..], known.since()), (&b"three"[..], Mono(5)));
+        assert!(try_swap(1, b"", b"one"));
+        assert!(!try_swap(2, b"", b"two"));
+        assert!(try_swap(1, b"", b"one"), "a retry gets the original result");
+        assert!(try_swap(3, b"one", b""));
+        assert!(!try_swap(2, b"", b"two"), "a retry gets the original result");
+        assert!(try_swap(4, b"", b"three"));
+        assert_eq!((&known.get().0[..], known.changed_at()), (&b"three"[..], Mono(5)));
     }
 }

@@ -24,19 +24,19 @@ use raft_driver::{ProposeError, Raft};
 use tokio::sync::{Mutex as Turns, oneshot};
 
 use crate::Config;
-use crate::alive::Alive;
-use crate::call::{Caller, GaveUp, Told, propose};
-use crate::checkpoint::{Checkpoints, Marks};
+use crate::call::{GroupClient, Proposal, RetryTimedOut, propose};
+use crate::checkpoint::{AppliedIndices, Checkpointer};
 use crate::config::{Device, Stripe};
 use crate::event::GridEvent;
 use crate::flush::LogBuffer;
 use crate::lease::Lease;
 use crate::link::Links;
-use crate::machine::{Answer, Command, Partition};
-use crate::memory::Memory;
-use crate::meta::{Known, Metastorage};
-use crate::place::{self, Layout, META, STRIPES, group};
+use crate::liveness::FailureDetector;
+use crate::memory::PageMemory;
+use crate::meta::{LocalLeases, Metastorage};
+use crate::placement::{self, Layout, META, STRIPES, group};
 use crate::rows::{self, Rows};
+use crate::state_machine::{Command, CommandResult, Partition};
 use crate::updater::Updater;
 use crate::wire::{Refusal, Reply, Request};
 
@@ -48,13 +48,13 @@ const APPLY: [&str; STRIPES] = ["apply1", "apply2", "apply3", "apply4"];
 /// The number of rows that each `BuildIndex` command indexes.
 const BUILD_ROWS: u32 = 100;
 /// How often a request that waits for a primary checks for one.
-const LOOK: Duration = Duration::from_millis(100);
+const PRIMARY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's replica of a partition, with its Raft handles.
-struct Held {
+struct Replica {
     partition: Arc<Partition>,
     raft: Raft,
-    caller: Caller,
+    client: GroupClient,
     /// The last lease token announced to the Raft group. Other tasks wait on the lock during an
     /// announcement.
     announced: Turns<u64>,
@@ -65,13 +65,13 @@ pub(crate) struct Node {
     pub(crate) host: Host,
     me: u64,
     config: Config,
-    held: BTreeMap<u32, Held>,
+    replicas: BTreeMap<u32, Replica>,
     system: Raft,
-    known: Arc<Known>,
+    leases: Arc<LocalLeases>,
     links: Arc<Links>,
-    serving: Vec<Thread>,
+    request_threads: Vec<Thread>,
     /// The length and checksum of the last placeholder (all-zero) body.
-    crc: Mutex<(usize, u32)>,
+    crc_cache: Mutex<(usize, u32)>,
 }
 
 /// Returns the Raft settings common to all of the grid's groups.
@@ -98,7 +98,7 @@ async fn start_system(
     host: &Host,
     config: &Config,
     members: &Members,
-    known: &Arc<Known>,
+    leases: &Arc<LocalLeases>,
 ) -> io::Result<Raft> {
     let mut raft = raft_config(config, 0);
     if config.system_stripe == Stripe::Own {
@@ -106,12 +106,12 @@ async fn start_system(
     }
     (raft.raft_thread, raft.apply_thread) = (Word("raft_system"), Word("apply_system"));
     raft.group_commit = config.system_group_commit;
-    let folder = if config.system_device == Device::Own { "volumes/system/" } else { "system/" };
+    let dir = if config.system_device == Device::Own { "volumes/system/" } else { "system/" };
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         let clock = host.clock();
-        Box::new(Metastorage::new(known, move || clock.now()))
+        Box::new(Metastorage::new(leases, move || clock.now()))
     };
-    raft_driver::start(&host.below(folder), &raft, members, &[META], machine).await
+    raft_driver::start(&host.below(dir), &raft, members, &[META], machine).await
 }
 
 /// The state shared by a node's partition groups.
@@ -120,8 +120,8 @@ struct Common<'a> {
     config: &'a Config,
     members: &'a Members,
     layout: Layout,
-    memory: Arc<Memory>,
-    marks: Arc<Marks>,
+    memory: Arc<PageMemory>,
+    applied: Arc<AppliedIndices>,
     log: Arc<LogBuffer>,
     links: Arc<Links>,
 }
@@ -130,35 +130,37 @@ impl Common<'_> {
     /// Starts one Raft driver with its groups, and returns a handle to its log directory.
     async fn start(
         &self,
-        share: &place::Share,
-        held: &mut BTreeMap<u32, Held>,
+        assignment: &placement::DriverAssignment,
+        local_replicas: &mut BTreeMap<u32, Replica>,
     ) -> io::Result<Host> {
         let Common { host, config, members, layout, .. } = self;
-        let below = host.below(&format!("log/{}-{}/", share.first, share.stripe));
-        let thread = host.thread(APPLY[share.stripe]);
-        let node = (&self.memory, &self.marks, &self.log);
+        let below = host.below(&format!("log/{}-{}/", assignment.first, assignment.stripe));
+        let thread = host.thread(APPLY[assignment.stripe]);
+        let node = (&self.memory, &self.applied, &self.log);
         let make = |p: &u32| (*p, Arc::new(Partition::new(*p, node, thread.clone())));
-        let partitions: BTreeMap<u32, Arc<Partition>> = share.partitions.iter().map(make).collect();
+        let partitions: BTreeMap<u32, Arc<Partition>> =
+            assignment.partitions.iter().map(make).collect();
         // Acknowledge once written. A partition's log is fsynced when a checkpoint requires it.
         let raft_config = raft_driver::Config {
             ack_waits_flush: false,
             flush_interval: Duration::from_secs(3_600),
-            ..raft_config(config, share.stripe)
+            ..raft_config(config, assignment.stripe)
         };
-        let groups: Vec<u32> = share.partitions.iter().map(|p| group(*p)).collect();
+        let groups: Vec<u32> = assignment.partitions.iter().map(|p| group(*p)).collect();
         let machine = |id| -> Box<dyn raft_driver::StateMachine> {
-            let partition = place::partition(id).expect("the group belongs to a partition");
+            let partition = placement::partition(id).expect("the group belongs to a partition");
             Box::new(partitions[&partition].machine())
         };
-        let all = share.members(*layout, members);
+        let all = assignment.members(*layout, members);
         let raft = raft_driver::start(&below, &raft_config, &all, &groups, machine).await?;
         for (number, partition) in partitions {
             let replicas = layout.replicas(number).collect();
-            let way = (*host, members.me, &self.links);
-            let caller = Caller::new(way, config, group(number), replicas, Some(raft.clone()));
+            let context = (*host, members.me, &self.links);
+            let client =
+                GroupClient::new(context, config, group(number), replicas, Some(raft.clone()));
             let raft = raft.clone();
             let announced = Turns::new(0);
-            held.insert(number, Held { partition, raft, caller, announced });
+            local_replicas.insert(number, Replica { partition, raft, client, announced });
         }
         Ok(below)
     }
@@ -175,31 +177,32 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let partitions = config.partitions as u32;
     let replicas = config.replicas;
     let layout = Layout { nodes, partitions, replicas };
-    let shares = layout.shares(me.id);
-    let mut own: Vec<u32> = shares.iter().flat_map(|s| s.partitions.iter().copied()).collect();
-    own.sort_unstable();
+    let assignments = layout.assignments(me.id);
+    let mut local_partitions: Vec<u32> =
+        assignments.iter().flat_map(|s| s.partitions.iter().copied()).collect();
+    local_partitions.sort_unstable();
     host.emit(GridEvent::SeedFiltered);
-    let lines = (config.startup_warnings + nodes - 1 - me.id % nodes) / nodes;
-    (0..lines).for_each(|_| host.emit(GridEvent::GroupNoted));
+    let warnings = (config.startup_warnings + nodes - 1 - me.id % nodes) / nodes;
+    (0..warnings).for_each(|_| host.emit(GridEvent::GroupNoted));
     let common = Common {
         host: &host,
         config: &config,
         members: &members,
         layout,
-        memory: Memory::open(&host, &config, own).await?,
-        marks: Arc::new(Marks::read(&host).await?),
+        memory: PageMemory::open(&host, &config, local_partitions).await?,
+        applied: Arc::new(AppliedIndices::read(&host).await?),
         log: LogBuffer::new(&host, &config),
         links: Links::new(&host, &host.thread("net"), &members),
     };
-    let known = Arc::new(Known::default());
-    let system = start_system(&host, &config, &members, &known).await?;
-    let mut held = BTreeMap::new();
+    let leases = Arc::new(LocalLeases::default());
+    let system = start_system(&host, &config, &members, &leases).await?;
+    let mut local_replicas = BTreeMap::new();
     let mut logs = Vec::new();
-    for share in &shares {
-        logs.push(common.start(share, &mut held).await?);
+    for assignment in &assignments {
+        logs.push(common.start(assignment, &mut local_replicas).await?);
     }
-    let Common { memory, marks, links, .. } = common;
-    let checkpoints = Checkpoints::new(&memory, &marks, config.checkpoint_interval, logs);
+    let Common { memory, applied, links, .. } = common;
+    let checkpoints = Checkpointer::new(&memory, &applied, config.checkpoint_interval, logs);
     let updater = Updater {
         host: host.clone(),
         thread: host.thread("lease"),
@@ -207,29 +210,29 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         config: config.clone(),
         layout,
         raft: system.clone(),
-        known: known.clone(),
+        leases: leases.clone(),
         links: links.clone(),
-        caller: Caller::new(
+        client: GroupClient::new(
             (&host, me.id, &links),
             &config,
             META,
             members.all.iter().map(|m| m.id).collect(),
             Some(system.clone()),
         ),
-        said: Mutex::default(),
-        ended: Mutex::default(),
-        asked: Mutex::default(),
-        alive: Arc::new(Alive::new(config.lease_check)),
+        offer_responses: Mutex::default(),
+        reported_expired: Mutex::default(),
+        offers_sent: Mutex::default(),
+        failure_detector: Arc::new(FailureDetector::new(config.lease_check)),
     };
     let listener = host.net().listen(&me.client_addr).await?;
     let node = Arc::new(Node {
         me: me.id,
-        held,
+        replicas: local_replicas,
         system,
-        known,
+        leases,
         links,
-        serving: SERVE.iter().map(|name| host.thread(name)).collect(),
-        crc: Mutex::new((0, 0)),
+        request_threads: SERVE.iter().map(|name| host.thread(name)).collect(),
+        crc_cache: Mutex::new((0, 0)),
         host,
         config,
     });
@@ -241,19 +244,19 @@ impl Node {
     async fn run(
         self: Arc<Self>,
         updater: Arc<Updater>,
-        checkpoints: Arc<Checkpoints>,
+        checkpoints: Arc<Checkpointer>,
         listener: host::Listener,
     ) -> io::Result<()> {
         let lease = self.host.thread("lease");
         let net = self.host.thread("net");
         let updating = lease.spawn("grid_updater", updater.run());
-        let own = self.clone();
-        let watching = lease.spawn("grid_watch", own.watch());
+        let this = self.clone();
+        let watching = lease.spawn("grid_watch", this.watch());
         let accepting = net.spawn("grid_accept", crate::serve::accept(self.clone(), listener));
-        let (tell, failed) = oneshot::channel();
+        let (error_sender, failed) = oneshot::channel();
         let checkpointing = self.host.thread("checkpoint").spawn("grid_checkpoints", async move {
             if let Err(error) = checkpoints.run().await {
-                let _ = tell.send(error);
+                let _ = error_sender.send(error);
             }
         });
         let ended = self.ended(failed).await;
@@ -264,7 +267,7 @@ impl Node {
 
     /// Waits until all Raft groups have stopped, or a group or a checkpoint has failed.
     async fn ended(&self, mut checkpoints: oneshot::Receiver<io::Error>) -> io::Result<()> {
-        let rafts = self.held.values().map(|held| &held.raft).chain([&self.system]);
+        let rafts = self.replicas.values().map(|replica| &replica.raft).chain([&self.system]);
         type Ending<'a> = Pin<Box<dyn Future<Output = io::Result<()>> + Send + 'a>>;
         let mut open: Vec<Ending<'_>> =
             rafts.map(|raft| Box::pin(raft.ended()) as Ending<'_>).collect();
@@ -291,25 +294,25 @@ impl Node {
 
     /// Emits this node's leases whenever they change, and announces new ones to their Raft groups.
     async fn watch(self: Arc<Self>) {
-        let mut told = BTreeMap::new();
+        let mut announced_tokens = BTreeMap::new();
         loop {
-            let changed = self.known.changed.notified();
+            let changed = self.leases.changed.notified();
             let clock = self.host.clock();
             let wall = clock.wall();
             let now = clock.now();
-            for (partition, lease) in (0..).zip(&self.known.get().1.0) {
-                if lease.holder == self.me && lease.holds(wall) {
-                    let until_ns = now.0 + (lease.until - wall.0);
-                    let held = GridEvent::LeaseHeld { partition, token: lease.token, until_ns };
-                    self.host.emit(held);
-                    if told.insert(partition, lease.token) != Some(lease.token) {
-                        let own = self.clone();
+            for (partition, lease) in (0..).zip(&self.leases.get().1.0) {
+                if lease.holder == self.me && lease.is_valid(wall) {
+                    let until_ns = now.0 + (lease.expires_at - wall.0);
+                    let replica = GridEvent::LeaseHeld { partition, token: lease.token, until_ns };
+                    self.host.emit(replica);
+                    if announced_tokens.insert(partition, lease.token) != Some(lease.token) {
+                        let this = self.clone();
                         let token = lease.token;
-                        let thread = &self.serving[place::stripe(partition)];
+                        let thread = &self.request_threads[placement::stripe(partition)];
                         drop(thread.spawn("grid_announce", async move {
-                            let Some(held) = own.held.get(&partition) else { return };
+                            let Some(replica) = this.replicas.get(&partition) else { return };
                             // If this times out, the next batch repeats the announcement.
-                            let _ = own.announce(held, token).await;
+                            let _ = this.announce(replica, token).await;
                         }));
                     }
                 }
@@ -320,16 +323,19 @@ impl Node {
 
     /// Returns the partition's lease if it is currently valid.
     fn lease(&self, partition: u32) -> Option<Lease> {
-        let lease = self.known.get().1.0.get(partition as usize).copied();
-        lease.filter(|lease| lease.holds(self.host.clock().wall()))
+        let lease = self.leases.get().1.0.get(partition as usize).copied();
+        lease.filter(|lease| lease.is_valid(self.host.clock().wall()))
     }
 
     /// Announces `token` to the partition's Raft group, which then rejects batches begun under
     /// older leases.
-    async fn announce(&self, held: &Held, token: u64) -> Result<(), GaveUp> {
-        let mut announced = held.announced.lock().await;
+    async fn announce(&self, replica: &Replica, token: u64) -> Result<(), RetryTimedOut> {
+        let mut announced = replica.announced.lock().await;
         if *announced < token {
-            held.caller.call(&Told::short(Command::Primary { token }.encode())).await?;
+            replica
+                .client
+                .call(&Proposal::without_body(Command::Primary { token }.encode()))
+                .await?;
             *announced = token;
         }
         Ok(())
@@ -344,10 +350,10 @@ impl Node {
             | Request::Read { partition }
             | Request::Compare { partition }
             | Request::Grant { partition } => *partition,
-            Request::Command { group, .. } => place::partition(*group).unwrap_or(0),
+            Request::Command { group, .. } => placement::partition(*group).unwrap_or(0),
             Request::Primaries => 0,
         };
-        &self.serving[place::stripe(partition)]
+        &self.request_threads[placement::stripe(partition)]
     }
 
     /// Handles a request. Runs on the request's thread.
@@ -360,20 +366,20 @@ impl Node {
             Request::Upsert { partition, .. }
             | Request::Index { partition }
             | Request::Scan { partition } => self.as_primary(*partition, &request, body).await,
-            Request::Read { partition } => match self.held.get(partition) {
-                Some(held) => self.scan(held, false).await,
+            Request::Read { partition } => match self.replicas.get(partition) {
+                Some(replica) => self.scan(replica, false).await,
                 None => Reply::Refused(Refusal::Nonsense),
             },
-            Request::Compare { partition } => match self.held.get(partition) {
-                Some(held) => {
-                    self.compare(held).await;
+            Request::Compare { partition } => match self.replicas.get(partition) {
+                Some(replica) => {
+                    self.verify_replica(replica).await;
                     Reply::Done
                 }
                 None => Reply::Refused(Refusal::Nonsense),
             },
             Request::Command { group, context } => self.command(*group, context, body).await,
-            Request::Grant { partition } => match self.held.get(partition) {
-                Some(held) => match held.raft.leader(group(*partition)) {
+            Request::Grant { partition } => match self.replicas.get(partition) {
+                Some(replica) => match replica.raft.leader(group(*partition)) {
                     leader if leader == self.me => Reply::Done,
                     leader => Reply::Leader(leader),
                 },
@@ -388,64 +394,67 @@ impl Node {
             return Reply::Refused(Refusal::Nonsense);
         }
         let clock = self.host.clock();
-        let until = clock.now() + self.config.retry_timeout;
-        let under = if let Request::Upsert { token, .. } = request { *token } else { 0 };
+        let deadline = clock.now() + self.config.retry_timeout;
+        let request_token = if let Request::Upsert { token, .. } = request { *token } else { 0 };
         let lease = loop {
             // The forwarding node may have seen a new lease before this node has.
-            match self.lease(partition).filter(|lease| lease.token >= under) {
+            match self.lease(partition).filter(|lease| lease.token >= request_token) {
                 Some(lease) => break lease,
-                None if clock.now() >= until => return Reply::Refused(Refusal::NotPrimary),
-                None => clock.sleep(LOOK).await,
+                None if clock.now() >= deadline => return Reply::Refused(Refusal::NotPrimary),
+                None => clock.sleep(PRIMARY_POLL_INTERVAL).await,
             }
         };
-        if under != 0 && under != lease.token {
-            return self.changed(partition, under, lease.token);
+        if request_token != 0 && request_token != lease.token {
+            return self.reject_stale_lease(partition, request_token, lease.token);
         }
-        let Some(held) = self.held.get(&partition).filter(|_| lease.holder == self.me) else {
+        let Some(replica) = self.replicas.get(&partition).filter(|_| lease.holder == self.me)
+        else {
             let mut request = request.clone();
             if let Request::Upsert { token, .. } = &mut request {
                 *token = lease.token;
             }
-            let passed = self.links.ask(lease.holder, &request, body).await;
-            return passed.unwrap_or(Reply::Refused(Refusal::Unknown));
+            let forwarded = self.links.request(lease.holder, &request, body).await;
+            return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         };
         let outcome = match request {
-            Request::Upsert { rows, .. } => self.upsert(held, lease.token, (rows, body)).await,
-            Request::Index { .. } => self.index(held).await,
-            _ => Ok(self.scan(held, true).await),
+            Request::Upsert { rows, .. } => self.upsert(replica, lease.token, (rows, body)).await,
+            Request::Index { .. } => self.index(replica).await,
+            _ => Ok(self.scan(replica, true).await),
         };
         outcome.unwrap_or(Reply::Refused(Refusal::Unknown))
     }
 
     async fn upsert(
         &self,
-        held: &Held,
+        replica: &Replica,
         token: u64,
         (rows, body): (&Rows, Bytes),
-    ) -> Result<Reply, GaveUp> {
-        let number = held.partition.number;
+    ) -> Result<Reply, RetryTimedOut> {
+        let number = replica.partition.number;
         if rows::size_of(rows.count(), &body).is_none() {
             return Ok(Reply::Refused(Refusal::Nonsense));
         }
         let bytes = u64::from(rows.count()) * rows::ROW_BYTES;
-        self.announce(held, token).await?;
-        let thread = &self.serving[place::stripe(number)];
+        self.announce(replica, token).await?;
+        let thread = &self.request_threads[placement::stripe(number)];
         thread.run(Work { kind: "row_lock", bytes }, || ()).await;
         let current = self.lease(number).map_or(0, |lease| lease.token);
         if current != token {
-            return Ok(self.changed(number, token, current));
+            return Ok(self.reject_stale_lease(number, token, current));
         }
         let context = Command::Upsert { token, rows: rows.clone() }.encode();
         let crc = self.crc(&body);
-        let answer = held.caller.call(&Told { context, body, crc }).await?;
-        Ok(match Answer::decode(&answer) {
-            Some(Answer::Done { .. }) => Reply::Done,
-            Some(Answer::Stale { token: current }) => self.changed(number, token, current),
+        let response = replica.client.call(&Proposal { context, body, crc }).await?;
+        Ok(match CommandResult::decode(&response) {
+            Some(CommandResult::Done { .. }) => Reply::Done,
+            Some(CommandResult::Stale { token: current }) => {
+                self.reject_stale_lease(number, token, current)
+            }
             None => Reply::Refused(Refusal::Nonsense),
         })
     }
 
-    fn changed(&self, partition: u32, expected: u64, current: u64) -> Reply {
+    fn reject_stale_lease(&self, partition: u32, expected: u64, current: u64) -> Reply {
         self.host.emit(GridEvent::PrimaryChanged { partition, expected, current });
         Reply::Refused(Refusal::PrimaryChanged)
     }
@@ -456,66 +465,67 @@ impl Node {
         if !rows::is_derived(body) {
             return crc32fast::hash(body);
         }
-        let mut last = self.crc.lock();
+        let mut last = self.crc_cache.lock();
         if last.0 != body.len() {
             *last = (body.len(), crc32fast::hash(body));
         }
         last.1
     }
 
-    async fn index(&self, held: &Held) -> Result<Reply, GaveUp> {
-        held.caller.call(&Told::short(Command::CreateIndex.encode())).await?;
-        let build = Told::short(Command::BuildIndex { rows: BUILD_ROWS }.encode());
-        while let Some(Answer::Done { left: 1.. }) =
-            Answer::decode(&held.caller.call(&build).await?)
+    async fn index(&self, replica: &Replica) -> Result<Reply, RetryTimedOut> {
+        replica.client.call(&Proposal::without_body(Command::CreateIndex.encode())).await?;
+        let build = Proposal::without_body(Command::BuildIndex { rows: BUILD_ROWS }.encode());
+        while let Some(CommandResult::Done { left: 1.. }) =
+            CommandResult::decode(&replica.client.call(&build).await?)
         {}
-        let partition = held.partition.number;
-        let rows = held.partition.store().rows();
+        let partition = replica.partition.number;
+        let rows = replica.partition.store().rows();
         self.host.emit(GridEvent::IndexBuilt { partition, rows });
         Ok(Reply::Done)
     }
 
     /// Reads a partition on its Raft leader, which may differ from its primary.
-    async fn scan(&self, held: &Held, passes: bool) -> Reply {
-        let partition = held.partition.number;
-        if held.raft.read(group(partition)).await.is_err() {
-            let leader = held.raft.leader(group(partition));
-            if !passes || leader == 0 || leader == self.me {
+    async fn scan(&self, replica: &Replica, may_forward: bool) -> Reply {
+        let partition = replica.partition.number;
+        if replica.raft.read(group(partition)).await.is_err() {
+            let leader = replica.raft.leader(group(partition));
+            if !may_forward || leader == 0 || leader == self.me {
                 return Reply::Refused(Refusal::NotPrimary);
             }
-            let passed = self.links.ask(leader, &Request::Read { partition }, Bytes::new()).await;
-            return passed.unwrap_or(Reply::Refused(Refusal::Unknown));
+            let forwarded =
+                self.links.request(leader, &Request::Read { partition }, Bytes::new()).await;
+            return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         }
-        let batches = held.partition.store().batches().to_vec();
-        self.compare(held).await;
-        for id in held.caller.replicas().filter(|id| *id != self.me) {
+        let batches = replica.partition.store().batches().to_vec();
+        self.verify_replica(replica).await;
+        for id in replica.client.replicas().filter(|id| *id != self.me) {
             // A replica that does not respond is not verified.
-            let _ = self.links.ask(id, &Request::Compare { partition }, Bytes::new()).await;
+            let _ = self.links.request(id, &Request::Compare { partition }, Bytes::new()).await;
         }
         Reply::Rows(batches)
     }
 
     /// Scans the local replica of a partition and emits the number of mismatches.
-    async fn compare(&self, held: &Held) {
-        let partition = held.partition.number;
-        let mismatches = held.partition.mismatches();
-        let rows = held.partition.store().rows();
+    async fn verify_replica(&self, replica: &Replica) {
+        let partition = replica.partition.number;
+        let mismatches = replica.partition.mismatches();
+        let rows = replica.partition.store().rows();
         let work = Work { kind: "row_scan", bytes: rows * rows::ROW_BYTES };
-        self.serving[place::stripe(partition)].run(work, || ()).await;
+        self.request_threads[placement::stripe(partition)].run(work, || ()).await;
         self.host.emit(GridEvent::Scanned { partition, rows, mismatches });
     }
 
     /// Proposes another node's command to a Raft group that this node may lead.
     async fn command(&self, id: u32, context: &Bytes, body: Bytes) -> Reply {
-        let held = place::partition(id).and_then(|partition| self.held.get(&partition));
-        let raft = match held {
-            Some(held) => &held.raft,
+        let replica = placement::partition(id).and_then(|partition| self.replicas.get(&partition));
+        let raft = match replica {
+            Some(replica) => &replica.raft,
             None if id == META => &self.system,
             None => return Reply::Refused(Refusal::Nonsense),
         };
         let crc = self.crc(&body);
         match propose(raft, id, context, body, crc).await {
-            Ok(answer) => Reply::Applied(answer),
+            Ok(response) => Reply::Applied(response),
             Err(ProposeError::NotLeader { leader }) => Reply::Leader(leader),
             Err(ProposeError::Dropped | ProposeError::Stopped) => Reply::Leader(0),
         }

@@ -10,14 +10,14 @@
 //! Not modelled: segments with separate hands, and the cost of their lock. Source: Apache Ignite
 //! 3's persistent page memory with `replacementMode=CLOCK`.
 
-use crate::shelf::Shelf;
+use crate::page_contents::PageContents;
 
 /// In memory.
 const LOADED: u8 = 1;
 /// Changed since the last checkpoint began.
 const DIRTY: u8 = 2;
 /// Part of the running checkpoint, which has not written it yet.
-const LEAVING: u8 = 4;
+const IN_CHECKPOINT: u8 = 4;
 /// The page's old contents are in the checkpoint buffer.
 const COPIED: u8 = 8;
 /// Accessed since the CLOCK hand last passed.
@@ -25,17 +25,17 @@ const USED: u8 = 16;
 
 /// The effects of a unit of work on the page memory, including the disk I/O that it still requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Touched {
+pub(crate) struct PageEffects {
     /// The number of clean pages that became dirty.
     pub(crate) dirtied: u32,
     /// The number of pages to read from disk.
     pub(crate) read: u32,
     /// The evicted pages to write to disk, as (file, page).
-    pub(crate) wrote: Vec<(u32, u32)>,
+    pub(crate) write_backs: Vec<(u32, u32)>,
     /// The number of pages copied to the checkpoint buffer.
     pub(crate) copied: u32,
     /// Whether any page was evicted.
-    pub(crate) replaced: bool,
+    pub(crate) evicted: bool,
 }
 
 /// The page flags and frames of one node. There is one file per local partition, addressed by
@@ -44,7 +44,7 @@ pub(crate) struct Touched {
 pub(crate) struct Region {
     capacity: u32,
     files: Vec<Vec<u8>>,
-    shelves: Vec<Shelf>,
+    contents: Vec<PageContents>,
     frames: Vec<(u32, u32)>,
     hand: usize,
     dirty: u32,
@@ -58,9 +58,9 @@ impl Region {
         let hand = 0;
         let dirty = 0;
         let buffered = 0;
-        let shelves = (0..files).map(|_| Shelf::default()).collect();
+        let contents = (0..files).map(|_| PageContents::default()).collect();
         let files = vec![Vec::new(); files];
-        Region { capacity, files, shelves, frames, hand, dirty, buffered }
+        Region { capacity, files, contents, frames, hand, dirty, buffered }
     }
 
     /// The number of pages modified since the last checkpoint began.
@@ -74,14 +74,14 @@ impl Region {
     }
 
     /// The page contents of a file.
-    pub(crate) fn shelf(&self, file: usize) -> &Shelf {
-        &self.shelves[file]
+    pub(crate) fn contents(&self, file: usize) -> &PageContents {
+        &self.contents[file]
     }
 
     /// The page contents of a file, mutably. Call `change` first, so that a page's old contents can
     /// be copied.
-    pub(crate) fn shelf_mut(&mut self, file: usize) -> &mut Shelf {
-        &mut self.shelves[file]
+    pub(crate) fn contents_mut(&mut self, file: usize) -> &mut PageContents {
+        &mut self.contents[file]
     }
 
     /// The number of pages in the checkpoint buffer.
@@ -90,61 +90,61 @@ impl Region {
     }
 
     /// Appends a new dirty page to a file and returns its number.
-    pub(crate) fn grow(&mut self, file: usize, out: &mut Touched) -> u32 {
+    pub(crate) fn grow(&mut self, file: usize, effects: &mut PageEffects) -> u32 {
         let page = self.files[file].len() as u32;
         self.files[file].push(0);
-        self.admit(file, page, out);
-        self.change(file, page, out);
+        self.admit(file, page, effects);
+        self.change(file, page, effects);
         page
     }
 
     /// Appends a page that was on disk before the boot, without loading it, and returns its number.
-    pub(crate) fn recall(&mut self, file: usize) -> u32 {
+    pub(crate) fn add_existing(&mut self, file: usize) -> u32 {
         self.files[file].push(0);
         self.files[file].len() as u32 - 1
     }
 
     /// Marks a page as used, loading it if necessary.
-    pub(crate) fn look(&mut self, file: usize, page: u32, out: &mut Touched) {
+    pub(crate) fn access(&mut self, file: usize, page: u32, effects: &mut PageEffects) {
         if self.files[file][page as usize] & LOADED == 0 {
-            out.read += 1;
-            self.admit(file, page, out);
+            effects.read += 1;
+            self.admit(file, page, effects);
         }
         self.files[file][page as usize] |= USED;
     }
 
     /// Marks a page as dirty, first copying it if the running checkpoint has yet to write it.
-    pub(crate) fn change(&mut self, file: usize, page: u32, out: &mut Touched) {
-        self.look(file, page, out);
+    pub(crate) fn change(&mut self, file: usize, page: u32, effects: &mut PageEffects) {
+        self.access(file, page, effects);
         let flags = &mut self.files[file][page as usize];
-        if *flags & (LEAVING | COPIED) == LEAVING {
+        if *flags & (IN_CHECKPOINT | COPIED) == IN_CHECKPOINT {
             *flags |= COPIED;
             self.buffered += 1;
-            out.copied += 1;
-            self.shelves[file].keep(page);
+            effects.copied += 1;
+            self.contents[file].save_copy(page);
         }
         if *flags & DIRTY == 0 {
             *flags |= DIRTY;
             self.dirty += 1;
-            out.dirtied += 1;
+            effects.dirtied += 1;
         }
     }
 
     /// Loads a page into a frame, evicting another page if necessary.
-    fn admit(&mut self, file: usize, page: u32, out: &mut Touched) {
+    fn admit(&mut self, file: usize, page: u32, effects: &mut PageEffects) {
         let frame = (file as u32, page);
         if self.frames.len() < self.capacity as usize {
             self.frames.push(frame);
         } else {
-            let at = self.free_frame(out);
+            let at = self.free_frame(effects);
             self.frames[at] = frame;
         }
         self.files[file][page as usize] |= LOADED | USED;
     }
 
     /// Evicts a page by the CLOCK algorithm and returns its frame.
-    fn free_frame(&mut self, out: &mut Touched) -> usize {
-        out.replaced = true;
+    fn free_frame(&mut self, effects: &mut PageEffects) -> usize {
+        effects.evicted = true;
         // The first pass clears all `USED` flags, so the second finds any clean page.
         for _ in 0..2 * self.frames.len() {
             let at = self.hand;
@@ -154,8 +154,8 @@ impl Region {
             if *flags & USED != 0 {
                 *flags &= !USED;
             } else if *flags & DIRTY == 0 {
-                if *flags & LEAVING != 0 {
-                    out.wrote.push((file, page));
+                if *flags & IN_CHECKPOINT != 0 {
+                    effects.write_backs.push((file, page));
                 }
                 *flags = 0;
                 return at;
@@ -171,12 +171,12 @@ impl Region {
         let mark = |(page, flags): (usize, &mut u8)| {
             let dirty = *flags & DIRTY != 0;
             if dirty {
-                *flags = *flags & !DIRTY | LEAVING;
+                *flags = *flags & !DIRTY | IN_CHECKPOINT;
             }
             dirty.then_some(page as u32)
         };
-        let of = |file: &mut Vec<u8>| file.iter_mut().enumerate().filter_map(mark).collect();
-        self.files.iter_mut().map(of).collect()
+        let mark_file = |file: &mut Vec<u8>| file.iter_mut().enumerate().filter_map(mark).collect();
+        self.files.iter_mut().map(mark_file).collect()
     }
 
     /// Whether a page's old contents are in the checkpoint buffer.
@@ -185,14 +185,14 @@ impl Region {
     }
 
     /// Records that the checkpoint has written `pages`, and frees their copies.
-    pub(crate) fn written(&mut self, file: usize, pages: &[u32]) {
+    pub(crate) fn record_written(&mut self, file: usize, pages: &[u32]) {
         for page in pages {
             let flags = &mut self.files[file][*page as usize];
             if *flags & COPIED != 0 {
                 self.buffered -= 1;
-                self.shelves[file].forget(*page);
+                self.contents[file].drop_copy(*page);
             }
-            *flags &= !(LEAVING | COPIED);
+            *flags &= !(IN_CHECKPOINT | COPIED);
         }
     }
 }
@@ -205,15 +205,15 @@ mod tests {
     #[test]
     fn page_awaiting_checkpoint_is_copied_once() {
         let mut region = Region::new(10, 1);
-        let mut touched = Touched::default();
-        let page = region.grow(0, &mut touched);
-        assert_eq!((touched.dirtied, touched.read, region.dirty()), (1, 0, 1));
+        let mut effects = PageEffects::default();
+        let page = region.grow(0, &mut effects);
+        assert_eq!((effects.dirtied, effects.read, region.dirty()), (1, 0, 1));
         assert_eq!(region.begin_checkpoint(), [[page]]);
-        let mut again = Touched::default();
+        let mut again = PageEffects::default();
         region.change(0, page, &mut again);
         region.change(0, page, &mut again);
         assert_eq!((again.copied, again.dirtied, region.buffered()), (1, 1, 1));
-        region.written(0, &[page]);
+        region.record_written(0, &[page]);
         assert_eq!((region.buffered(), region.dirty()), (0, 1));
     }
 
@@ -227,27 +227,27 @@ mod tests {
         #[test]
         fn no_dirty_page_is_lost(steps in prop::collection::vec((0u8..4, 0u32..40), 1..300)) {
             let mut region = Region::new(20, 2);
-            let mut leaving: Vec<Vec<u32>> = vec![Vec::new(); 2];
-            for (what, n) in steps {
-                let mut touched = Touched::default();
+            let mut in_checkpoint: Vec<Vec<u32>> = vec![Vec::new(); 2];
+            for (op, n) in steps {
+                let mut effects = PageEffects::default();
                 let file = n as usize % 2;
                 let full = region.dirty() >= 17;
-                match what {
-                    0 if !full => drop(region.grow(file, &mut touched)),
+                match op {
+                    0 if !full => drop(region.grow(file, &mut effects)),
                     1 if !full && len(&region, file) > 0 => {
                         let page = n % len(&region, file);
-                        let was = region.files[file][page as usize] & LOADED != 0;
-                        region.change(file, page, &mut touched);
-                        prop_assert_eq!(touched.read, u32::from(!was));
+                        let was_loaded = region.files[file][page as usize] & LOADED != 0;
+                        region.change(file, page, &mut effects);
+                        prop_assert_eq!(effects.read, u32::from(!was_loaded));
                     }
                     2 if len(&region, file) > 0 => {
-                        region.look(file, n % len(&region, file), &mut touched);
+                        region.access(file, n % len(&region, file), &mut effects);
                     }
                     _ => {
-                        for (file, pages) in leaving.iter().enumerate() {
-                            region.written(file, pages);
+                        for (file, pages) in in_checkpoint.iter().enumerate() {
+                            region.record_written(file, pages);
                         }
-                        leaving = region.begin_checkpoint();
+                        in_checkpoint = region.begin_checkpoint();
                     }
                 }
                 let flags = region.files.iter().flatten();

@@ -39,8 +39,8 @@ const VERSION: u64 = 0x7665_7200;
 const DIGEST: u64 = 0x7375_6d00;
 
 /// Splitmix64's finaliser: a bijection with good avalanche.
-fn mix(row: u64, what: u64) -> u64 {
-    let mut z = row.wrapping_add(what).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+fn mix(row: u64, salt: u64) -> u64 {
+    let mut z = row.wrapping_add(salt).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
@@ -85,11 +85,11 @@ pub fn body_of(rows: u32, row_bytes: u64) -> Bytes {
 /// Returns the size of each row in `body`, or `None` if it does not divide into `rows` rows of a
 /// valid size.
 pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
-    let all = body.len() as u64;
+    let total = body.len() as u64;
     let rows = u64::from(rows);
-    let one = all.checked_div(rows)?;
+    let row_bytes = total.checked_div(rows)?;
     let allowed = ROW_BYTES_MIN..=ROW_BYTES_MAX;
-    (one * rows == all && allowed.contains(&one)).then_some(one)
+    (row_bytes * rows == total && allowed.contains(&row_bytes)).then_some(row_bytes)
 }
 
 /// Returns whether `body` is a placeholder of zeroes rather than real row contents.
@@ -119,7 +119,7 @@ pub struct Rows {
     last: u64,
     count: u32,
     /// The distances from each row to the next, as varints.
-    steps: Bytes,
+    deltas: Bytes,
 }
 
 impl Rows {
@@ -136,9 +136,9 @@ impl Rows {
     /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         let mut row = self.first;
-        let mut steps = self.steps.as_ref();
+        let mut steps = self.deltas.as_ref();
         std::iter::once(row).chain(std::iter::from_fn(move || {
-            row += take_step(&mut steps)?;
+            row += read_varint(&mut steps)?;
             Some(row)
         }))
     }
@@ -156,13 +156,13 @@ impl Rows {
     }
 
     /// Extracts the bytes of the rows in `subset` from `body`, the body of this batch.
-    pub fn part(&self, of: &Rows, body: &Bytes) -> Bytes {
+    pub fn part(&self, subset: &Rows, body: &Bytes) -> Bytes {
         let row_bytes = body.len() / self.count as usize;
-        if is_derived(body) || of.count == self.count {
-            return body.slice(..of.count as usize * row_bytes);
+        if is_derived(body) || subset.count == self.count {
+            return body.slice(..subset.count as usize * row_bytes);
         }
         let mut out = BytesMut::new();
-        let mut wanted = of.iter().peekable();
+        let mut wanted = subset.iter().peekable();
         for (row, bytes) in self.iter().zip(body.chunks(row_bytes)) {
             if wanted.next_if_eq(&row).is_some() {
                 out.put_slice(bytes);
@@ -172,13 +172,19 @@ impl Rows {
     }
 
     /// Counts the rows whose bytes in `body` are corrupt. Returns 0 for a placeholder body.
-    pub fn amiss(&self, body: &[u8]) -> u64 {
+    pub fn count_corrupt(&self, body: &[u8]) -> u64 {
         if is_derived(body) {
             return 0;
         }
         let row_bytes = body.len() / self.count as usize;
-        let there = self.iter().zip(body.chunks(row_bytes));
-        there.filter(|(row, bytes)| written_in(*row, row_bytes as u64) != *bytes).count() as u64
+        let stored = self.iter().zip(body.chunks(row_bytes));
+        stored.filter(|(row, bytes)| written_in(*row, row_bytes as u64) != *bytes).count() as u64
+    }
+
+    /// The released name of [`Self::count_corrupt`].
+    #[doc(hidden)]
+    pub fn amiss(&self, body: &[u8]) -> u64 {
+        self.count_corrupt(body)
     }
 
     /// Appends the encoded row numbers to `out`.
@@ -186,8 +192,8 @@ impl Rows {
         out.put_u64_le(self.first);
         out.put_u64_le(self.last);
         out.put_u32_le(self.count);
-        out.put_u32_le(self.steps.len() as u32);
-        out.put_slice(&self.steps);
+        out.put_u32_le(self.deltas.len() as u32);
+        out.put_slice(&self.deltas);
     }
 
     /// Decodes a batch that spans from offset `at` to the end of `message`, without copying.
@@ -202,16 +208,16 @@ impl Rows {
         if rest != len as usize || count == 0 || u64::from(count) > ROWS_MAX {
             return None;
         }
-        let rows = Rows { first, last, count, steps: message.slice(message.len() - rest..) };
-        rows.is_sound().then_some(rows)
+        let rows = Rows { first, last, count, deltas: message.slice(message.len() - rest..) };
+        rows.is_valid().then_some(rows)
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let mut row = self.first;
-        let mut steps = self.steps.as_ref();
+        let mut steps = self.deltas.as_ref();
         let mut count = 1u32;
         while !steps.is_empty() {
-            let Some(next) = take_step(&mut steps).and_then(|step| row.checked_add(step)) else {
+            let Some(next) = read_varint(&mut steps).and_then(|step| row.checked_add(step)) else {
                 return false;
             };
             if next == row {
@@ -224,7 +230,7 @@ impl Rows {
 }
 
 /// Reads the next varint. Returns `None` at the end of the input or if it is malformed.
-fn take_step(steps: &mut &[u8]) -> Option<u64> {
+fn read_varint(steps: &mut &[u8]) -> Option<u64> {
     let mut step = 0;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = steps.split_first()?;
@@ -239,14 +245,14 @@ fn take_step(steps: &mut &[u8]) -> Option<u64> {
 
 /// Collects one partition's rows into a [`Rows`] batch.
 #[derive(Debug, Default)]
-pub struct Gathering {
+pub struct RowsBuilder {
     first: u64,
     last: u64,
     count: u32,
-    steps: Vec<u8>,
+    deltas: Vec<u8>,
 }
 
-impl Gathering {
+impl RowsBuilder {
     /// Adds a row, whose number must be greater than all added so far.
     pub fn push(&mut self, row: u64) {
         if self.count == 0 {
@@ -254,10 +260,10 @@ impl Gathering {
         } else {
             let mut step = row - self.last;
             while step > 127 {
-                self.steps.push(step as u8 | 128);
+                self.deltas.push(step as u8 | 128);
                 step >>= 7;
             }
-            self.steps.push(step as u8);
+            self.deltas.push(step as u8);
         }
         self.last = row;
         self.count += 1;
@@ -270,10 +276,14 @@ impl Gathering {
 
     /// Returns the collected rows and resets the builder, or `None` if it is empty.
     pub fn take(&mut self) -> Option<Rows> {
-        let Gathering { first, last, count, steps } = std::mem::take(self);
-        (count > 0).then(|| Rows { first, last, count, steps: steps.into() })
+        let RowsBuilder { first, last, count, deltas: steps } = std::mem::take(self);
+        (count > 0).then(|| Rows { first, last, count, deltas: steps.into() })
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::RowsBuilder as Gathering;
 
 #[cfg(test)]
 mod tests {
@@ -307,10 +317,10 @@ mod tests {
     proptest! {
         #[test]
         fn rows_round_trip(rows in prop::collection::btree_set(0u64..1 << 40, 1..50)) {
-            let mut gathering = Gathering::default();
-            rows.iter().for_each(|row| gathering.push(*row));
-            let batch = gathering.take().expect("the batch is not empty");
-            prop_assert_eq!(gathering.take(), None);
+            let mut builder = RowsBuilder::default();
+            rows.iter().for_each(|row| builder.push(*row));
+            let batch = builder.take().expect("the batch is not empty");
+            prop_assert_eq!(builder.take(), None);
             let mut message = BytesMut::from(&b"head"[..]);
             batch.encode(&mut message);
             let read = Rows::decode(&message.freeze(), 4).expect("the encoded batch decodes");
@@ -324,22 +334,22 @@ mod tests {
             rows in prop::collection::btree_map(0u64..99, any::<bool>(), 1..20),
             size in prop_oneof![Just(ROW_BYTES), ROW_BYTES_MIN..=2_000],
         ) {
-            let gathered = |rows: &mut dyn Iterator<Item = u64>| {
-                let mut gathering = Gathering::default();
-                rows.for_each(|row| gathering.push(row));
-                gathering.take()
+            let build_batch = |rows: &mut dyn Iterator<Item = u64>| {
+                let mut builder = RowsBuilder::default();
+                rows.for_each(|row| builder.push(row));
+                builder.take()
             };
-            let all = gathered(&mut rows.keys().copied()).expect("the batch is not empty");
-            let some = gathered(&mut rows.iter().filter(|(_, there)| **there).map(|(row, _)| *row));
+            let total = build_batch(&mut rows.keys().copied()).expect("the batch is not empty");
+            let some = build_batch(&mut rows.iter().filter(|(_, there)| **there).map(|(row, _)| *row));
             if let Some(some) = some {
-                let part = all.part(&some, &all.written_in(size));
-                prop_assert_eq!((some.amiss(&part), &part), (0, &some.written_in(size)));
-                let stands_for = all.part(&some, &body_of(all.count(), size));
-                prop_assert_eq!(size_of(some.count(), &stands_for), Some(size));
+                let part = total.part(&some, &total.written_in(size));
+                prop_assert_eq!((some.count_corrupt(&part), &part), (0, &some.written_in(size)));
+                let placeholder = total.part(&some, &body_of(total.count(), size));
+                prop_assert_eq!(size_of(some.count(), &placeholder), Some(size));
             }
-            let mut harmed = all.written_in(size).to_vec();
-            harmed[size as usize / 2] ^= 1;
-            prop_assert_eq!(all.amiss(&harmed), 1);
+            let mut corrupt = total.written_in(size).to_vec();
+            corrupt[size as usize / 2] ^= 1;
+            prop_assert_eq!(total.count_corrupt(&corrupt), 1);
         }
 
         /// Arbitrary input is either rejected or decodes to sorted rows.
@@ -349,9 +359,9 @@ mod tests {
                 noise[20..24].copy_from_slice(&len.to_le_bytes());
             }
             if let Some(rows) = Rows::decode(&noise.into(), 0) {
-                let all: Vec<u64> = rows.iter().collect();
-                prop_assert!(all.is_sorted());
-                prop_assert_eq!(all.len() as u32, rows.count());
+                let total: Vec<u64> = rows.iter().collect();
+                prop_assert!(total.is_sorted());
+                prop_assert_eq!(total.len() as u32, rows.count());
             }
         }
     }

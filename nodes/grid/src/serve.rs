@@ -20,17 +20,17 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) async fn accept(node: Arc<Node>, listener: Listener) {
     loop {
         match listener.accept().await {
-            Ok(conn) => welcome(&node, conn),
+            Ok(conn) => spawn_connection(&node, conn),
             Err(_) => node.host.clock().sleep(ACCEPT_PAUSE).await,
         }
     }
 }
 
-fn welcome(node: &Arc<Node>, conn: Conn) {
+fn spawn_connection(node: &Arc<Node>, conn: Conn) {
     let (sender, receiver) = conn.split();
-    let (replies, leaving) = mpsc::unbounded_channel();
+    let (replies, outgoing) = mpsc::unbounded_channel();
     let thread = node.host.thread("net");
-    drop(thread.spawn("grid_reply", reply(sender, leaving)));
+    drop(thread.spawn("grid_reply", reply(sender, outgoing)));
     drop(thread.spawn("grid_receive", receive(node.clone(), receiver, replies)));
 }
 
@@ -41,18 +41,18 @@ async fn receive(
 ) {
     while let Ok(Some(frame)) = receiver.recv().await {
         let Some((id, request, body)) = Request::decode(&frame) else { return };
-        let own = node.clone();
+        let handler = node.clone();
         let replies = replies.clone();
         let thread = node.thread(&request).clone();
         drop(thread.spawn("grid_request", async move {
-            let reply = own.serve(request, body).await;
+            let reply = handler.serve(request, body).await;
             let _ = replies.send((id, reply));
         }));
     }
 }
 
-async fn reply(mut sender: Sender, mut leaving: mpsc::UnboundedReceiver<(u64, Reply)>) {
-    while let Some((id, reply)) = leaving.recv().await {
+async fn reply(mut sender: Sender, mut outgoing: mpsc::UnboundedReceiver<(u64, Reply)>) {
+    while let Some((id, reply)) = outgoing.recv().await {
         if sender.send(Class("reply"), reply.encode(id)).await.is_err() {
             return;
         }

@@ -16,64 +16,64 @@ use std::hint::black_box;
 use bytes::Bytes;
 
 use crate::PAGE;
-use crate::region::{Region, Touched};
-use crate::rows::{self, Gathering, ROW_BYTES, Rows};
-use crate::shelf::{ROOM, Shelf};
+use crate::page_contents::{PageContents, USABLE_BYTES};
+use crate::region::{PageEffects, Region};
+use crate::rows::{self, ROW_BYTES, Rows, RowsBuilder};
 use crate::tree::Tree;
 
 /// The per-row overhead on a page: a header and a slot. A page holds 14 rows of 1,100 bytes.
-const ROW_EXTRA: u64 = 40;
+const ROW_OVERHEAD: u64 = 40;
 /// Entries per page. An entry takes 40 bytes in the version tree, 42 in the key index and 28 in the
 /// secondary index.
-const VERSIONS: u32 = (PAGE / 40) as u32;
-const KEYS: u32 = (PAGE / 42) as u32;
-const COLUMNS: u32 = (PAGE / 28) as u32;
+const VERSIONS_PER_PAGE: u32 = (PAGE / 40) as u32;
+const KEYS_PER_PAGE: u32 = (PAGE / 42) as u32;
+const COLUMNS_PER_PAGE: u32 = (PAGE / 28) as u32;
 
 /// Whether a command is new, or is replayed from before the boot with its pages already on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum ApplyMode {
     New,
-    Recalled,
+    Replay,
 }
 
 /// Exclusive access to one file of the page memory.
 pub(crate) struct Pages<'a> {
     pub(crate) region: &'a mut Region,
     pub(crate) file: usize,
-    pub(crate) way: Way,
-    pub(crate) touched: &'a mut Touched,
+    pub(crate) mode: ApplyMode,
+    pub(crate) effects: &'a mut PageEffects,
 }
 
 impl Pages<'_> {
     fn grow(&mut self) -> u32 {
-        match self.way {
-            Way::New => self.region.grow(self.file, self.touched),
-            Way::Recalled => self.region.recall(self.file),
+        match self.mode {
+            ApplyMode::New => self.region.grow(self.file, self.effects),
+            ApplyMode::Replay => self.region.add_existing(self.file),
         }
     }
 
     fn change(&mut self, page: u32) {
-        if self.way == Way::New {
-            self.region.change(self.file, page, self.touched);
+        if self.mode == ApplyMode::New {
+            self.region.change(self.file, page, self.effects);
         }
     }
 
-    fn look(&mut self, page: u32) {
-        if self.way == Way::New {
-            self.region.look(self.file, page, self.touched);
+    fn access(&mut self, page: u32) {
+        if self.mode == ApplyMode::New {
+            self.region.access(self.file, page, self.effects);
         }
     }
 
     /// Adds a row's entry to a tree.
-    fn enter(&mut self, tree: &mut Tree, key: u32, row: u64) {
+    fn insert_entry(&mut self, tree: &mut Tree, key: u32, row: u64) {
         let changed = tree.insert(key, || self.grow());
         self.change(changed.leaf);
-        let shelf = self.region.shelf_mut(self.file);
+        let contents = self.region.contents_mut(self.file);
         let len = tree.entry_bytes();
-        if shelf.is_kept() {
-            shelf.enter(changed.leaf, len, key, row);
-            if let Some(half) = changed.half {
-                shelf.part(changed.leaf, half, len, |key| tree.leaf(key) == half);
+        if contents.is_materialised() {
+            contents.add_entry(changed.leaf, len, key, row);
+            if let Some(half) = changed.sibling {
+                contents.split(changed.leaf, half, len, |key| tree.leaf(key) == half);
             }
         }
     }
@@ -81,44 +81,44 @@ impl Pages<'_> {
 
 /// Pages that are filled sequentially.
 #[derive(Debug, Default)]
-struct Sequence {
+struct HeapPages {
     pages: Vec<u32>,
     /// The index of the first entry on each page.
-    firsts: Vec<u64>,
+    first_entries: Vec<u64>,
     entries: u64,
     /// The free bytes on the last page.
-    room: u64,
+    free_bytes: u64,
 }
 
-impl Sequence {
+impl HeapPages {
     fn add(&mut self, bytes: u64, pages: &mut Pages<'_>) {
         match self.pages.last() {
-            Some(last) if self.room >= bytes => pages.change(*last),
+            Some(last) if self.free_bytes >= bytes => pages.change(*last),
             _ => {
                 self.pages.push(pages.grow());
-                self.firsts.push(self.entries);
-                self.room = ROOM as u64;
+                self.first_entries.push(self.entries);
+                self.free_bytes = USABLE_BYTES as u64;
             }
         }
-        self.room = self.room.saturating_sub(bytes);
+        self.free_bytes = self.free_bytes.saturating_sub(bytes);
         self.entries += 1;
     }
 
     /// Returns the position in `pages` of the page that holds `entry`.
-    fn place_of(&self, entry: u64) -> usize {
-        self.firsts.partition_point(|first| *first <= entry) - 1
+    fn page_index(&self, entry: u64) -> usize {
+        self.first_entries.partition_point(|first| *first <= entry) - 1
     }
 }
 
 /// The progress of building an index over existing rows.
 #[derive(Debug)]
-struct Building {
+struct IndexBuild {
     /// The next batch to index. `rows` holds the rest of the current batch in reverse order.
     batch: usize,
     rows: Vec<u64>,
     /// The number of rows indexed so far, out of `total`.
     done: u64,
-    all: u64,
+    total: u64,
 }
 
 /// The table of a partition.
@@ -135,11 +135,11 @@ pub(crate) struct Store {
     widest: u64,
     rows: u64,
     digest: u64,
-    table: Sequence,
+    table: HeapPages,
     versions: Option<Tree>,
     keys: Option<Tree>,
     column: Option<Tree>,
-    building: Option<Building>,
+    building: Option<IndexBuild>,
 }
 
 impl Store {
@@ -178,13 +178,13 @@ impl Store {
         let first = *batch.span().start();
         let last = *batch.span().end();
         let near = self.spans.range(first.saturating_sub(self.widest)..=last).map(|(_, at)| *at);
-        let meeting = near.filter(|at| *self.batches[*at].span().end() >= first);
-        let mut known: Vec<u64> = meeting.flat_map(|at| self.batches[at].iter()).collect();
+        let overlapping = near.filter(|at| *self.batches[*at].span().end() >= first);
+        let mut known: Vec<u64> = overlapping.flat_map(|at| self.batches[at].iter()).collect();
         if known.is_empty() {
             return Some(batch.clone());
         }
         known.sort_unstable();
-        let mut new = Gathering::default();
+        let mut new = RowsBuilder::default();
         let unknown = batch.iter().filter(|row| known.binary_search(row).is_err());
         unknown.for_each(|row| new.push(row));
         new.take()
@@ -192,26 +192,27 @@ impl Store {
 
     /// Prefetches the pages that `rows` will change. The trees exceed the CPU caches, so placing
     /// rows one by one would serialise the cache misses. These reads overlap them.
-    pub(crate) fn foresee(&self, rows: &[u64], pages: &Pages<'_>) {
-        let of = |tree: &Option<Tree>, key: fn(u64) -> u32| {
+    pub(crate) fn prefetch(&self, rows: &[u64], pages: &Pages<'_>) {
+        let per_tree = |tree: &Option<Tree>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return };
             let dirty = |row: &&u64| pages.region.is_dirty(pages.file, tree.leaf(key(**row)));
             black_box(rows.iter().filter(dirty).count());
         };
-        of(&self.versions, rows::version);
-        of(&self.keys, rows::key_hash);
-        of(&self.column, rows::column);
+        per_tree(&self.versions, rows::version);
+        per_tree(&self.keys, rows::key_hash);
+        per_tree(&self.column, rows::column);
     }
 
     /// Updates the table and index pages for a row that was added.
     pub(crate) fn place(&mut self, row: u64, pages: &mut Pages<'_>) {
         self.put(pages);
-        let versions = self.versions.get_or_insert_with(|| Tree::new(VERSIONS, pages.grow()));
-        pages.enter(versions, rows::version(row), row);
-        let keys = self.keys.get_or_insert_with(|| Tree::new(KEYS, pages.grow()));
-        pages.enter(keys, rows::key_hash(row), row);
+        let versions =
+            self.versions.get_or_insert_with(|| Tree::new(VERSIONS_PER_PAGE, pages.grow()));
+        pages.insert_entry(versions, rows::version(row), row);
+        let keys = self.keys.get_or_insert_with(|| Tree::new(KEYS_PER_PAGE, pages.grow()));
+        pages.insert_entry(keys, rows::key_hash(row), row);
         if let Some(column) = &mut self.column {
-            pages.enter(column, rows::column(row), row);
+            pages.insert_entry(column, rows::column(row), row);
         }
     }
 
@@ -221,14 +222,14 @@ impl Store {
         let (batch, at) = self.next;
         let Some((rows, body)) = self.batches.get(batch).zip(self.bodies.get(batch)) else {
             // Only reached with an injected bug: the row has already been placed.
-            return self.table.add(ROW_BYTES + ROW_EXTRA, pages);
+            return self.table.add(ROW_BYTES + ROW_OVERHEAD, pages);
         };
         let count = rows.count() as usize;
         let len = row_bytes(rows, body);
-        self.table.add(len as u64 + ROW_EXTRA, pages);
+        self.table.add(len as u64 + ROW_OVERHEAD, pages);
         if !rows::is_derived(body) {
             let last = *self.table.pages.last().expect("the row has its page");
-            pages.region.shelf_mut(pages.file).put(last, &body[at * len..(at + 1) * len]);
+            pages.region.contents_mut(pages.file).put(last, &body[at * len..(at + 1) * len]);
         }
         self.next = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
     }
@@ -236,10 +237,10 @@ impl Store {
     /// Creates the secondary index. New rows are indexed on insert, and existing rows by `build`.
     pub(crate) fn create_index(&mut self, pages: &mut Pages<'_>) {
         if self.column.is_none() {
-            self.column = Some(Tree::new(COLUMNS, pages.grow()));
+            self.column = Some(Tree::new(COLUMNS_PER_PAGE, pages.grow()));
             let building =
-                Building { batch: 0, rows: Vec::new(), done: 0, all: self.table.entries };
-            self.building = Some(building).filter(|b| b.all > 0);
+                IndexBuild { batch: 0, rows: Vec::new(), done: 0, total: self.table.entries };
+            self.building = Some(building).filter(|b| b.total > 0);
         }
     }
 
@@ -251,73 +252,73 @@ impl Store {
     /// The number of rows that `build` has yet to index.
     #[cfg(test)]
     pub(crate) fn unindexed(&self) -> u64 {
-        self.building.as_ref().map_or(0, |building| building.all - building.done)
+        self.building.as_ref().map_or(0, |building| building.total - building.done)
     }
 
     /// Adds the next `rows` existing rows to the secondary index.
     pub(crate) fn build(&mut self, rows: u64, pages: &mut Pages<'_>) {
         let (Some(building), Some(column)) = (&mut self.building, &mut self.column) else { return };
-        for _ in 0..rows.min(building.all - building.done) {
+        for _ in 0..rows.min(building.total - building.done) {
             if building.rows.is_empty() {
                 building.rows.extend(self.batches[building.batch].iter());
                 building.rows.reverse();
                 building.batch += 1;
             }
             let row = building.rows.pop().expect("no batch is empty");
-            pages.look(self.table.pages[self.table.place_of(building.done)]);
-            pages.enter(column, rows::column(row), row);
+            pages.access(self.table.pages[self.table.page_index(building.done)]);
+            pages.insert_entry(column, rows::column(row), row);
             building.done += 1;
         }
-        if building.done == building.all {
+        if building.done == building.total {
             self.building = None;
         }
     }
 
     /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
     /// pages are materialised.
-    fn misplaced(&self, shelf: &Shelf) -> u64 {
-        if !shelf.is_kept() {
+    fn misplaced(&self, contents: &PageContents) -> u64 {
+        if !contents.is_materialised() {
             return 0;
         }
         let rows = || self.batches.iter().flat_map(Rows::iter).take(self.table.entries as usize);
-        let of = |tree: Option<&Tree>, key: fn(u64) -> u32| {
+        let per_tree = |tree: Option<&Tree>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return 0 };
             let entry = |row| (tree.leaf(key(row)), key(row), row);
             let expected: BTreeSet<(u32, u32, u64)> = rows().map(entry).collect();
-            shelf.misplaced(tree.pages(), tree.entry_bytes(), &expected)
+            contents.misplaced(tree.pages(), tree.entry_bytes(), &expected)
         };
         let column = self.column.as_ref().filter(|_| self.building.is_none());
-        self.strayed(shelf)
-            + of(self.versions.as_ref(), rows::version)
-            + of(self.keys.as_ref(), rows::key_hash)
-            + of(column, rows::column)
+        self.misplaced_rows(contents)
+            + per_tree(self.versions.as_ref(), rows::version)
+            + per_tree(self.keys.as_ref(), rows::key_hash)
+            + per_tree(column, rows::column)
     }
 
     /// Counts the rows whose bytes are not at the expected offset of their page.
-    fn strayed(&self, shelf: &Shelf) -> u64 {
+    fn misplaced_rows(&self, contents: &PageContents) -> u64 {
         let batches = self.batches.iter().zip(&self.bodies);
         let rows = batches.flat_map(|(rows, body)| {
             let len = row_bytes(rows, body);
             rows.iter().map(move |row| (row, len))
         });
-        let mut strayed = 0;
+        let mut misplaced = 0;
         let mut page = 0;
         let mut from = 0;
         for (entry, (row, len)) in (0..self.table.entries).zip(rows) {
-            if self.table.firsts.get(page + 1) == Some(&entry) {
+            if self.table.first_entries.get(page + 1) == Some(&entry) {
                 (page, from) = (page + 1, 0);
             }
-            let there = shelf.piece(self.table.pages[page], from, len);
-            strayed += u64::from(there != Some(&rows::written_in(row, len as u64)[..]));
+            let stored = contents.slice(self.table.pages[page], from, len);
+            misplaced += u64::from(stored != Some(&rows::written_in(row, len as u64)[..]));
             from += len;
         }
-        strayed
+        misplaced
     }
 
     /// Counts missing or extra entries in all indices, plus corrupt rows.
-    pub(crate) fn mismatches(&self, shelf: &Shelf) -> u64 {
+    pub(crate) fn mismatches(&self, contents: &PageContents) -> u64 {
         let bodies = self.batches.iter().zip(&self.bodies);
-        let amiss: u64 = bodies.map(|(rows, body)| rows.amiss(body)).sum();
+        let corrupt: u64 = bodies.map(|(rows, body)| rows.count_corrupt(body)).sum();
         // Rows that were added but not yet placed have no entries.
         let placed = self.table.entries as usize;
         let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
@@ -327,8 +328,8 @@ impl Store {
         let versions = versions.map_or(0, |all| all.mismatches(rows().map(rows::version)));
         // An index that is still being built cannot be verified.
         let column = self.column.as_ref().filter(|_| self.building.is_none());
-        amiss
-            + self.misplaced(shelf)
+        corrupt
+            + self.misplaced(contents)
             + keys
             + versions
             + column.map_or(0, |column| column.mismatches(rows().map(rows::column)))
@@ -347,23 +348,27 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn batch(rows: impl IntoIterator<Item = u64>) -> Rows {
-        let mut gathering = Gathering::default();
-        rows.into_iter().for_each(|row| gathering.push(row));
-        gathering.take().expect("the batch is not empty")
+        let mut builder = RowsBuilder::default();
+        rows.into_iter().for_each(|row| builder.push(row));
+        builder.take().expect("the batch is not empty")
     }
 
     /// Runs `job` on the pages and returns its effects on the page memory.
-    fn using(region: &mut Region, way: Way, job: impl FnOnce(&mut Pages<'_>)) -> Touched {
-        let mut touched = Touched::default();
-        job(&mut Pages { region, file: 0, way, touched: &mut touched });
-        touched
+    fn with_pages(
+        region: &mut Region,
+        mode: ApplyMode,
+        job: impl FnOnce(&mut Pages<'_>),
+    ) -> PageEffects {
+        let mut effects = PageEffects::default();
+        job(&mut Pages { region, file: 0, mode, effects: &mut effects });
+        effects
     }
 
     /// Adds rows.
-    fn load(store: &mut Store, region: &mut Region, way: Way, rows: Rows) -> Touched {
+    fn load(store: &mut Store, region: &mut Region, mode: ApplyMode, rows: Rows) -> PageEffects {
         let new = store.add(&rows, &rows.written());
         let new = new.iter().flat_map(Rows::iter);
-        using(region, way, |pages| new.for_each(|row| store.place(row, pages)))
+        with_pages(region, mode, |pages| new.for_each(|row| store.place(row, pages)))
     }
 
     #[test]
@@ -372,11 +377,11 @@ mod tests {
             let mut store = Store::default();
             let mut region = Region::new(100_000, 1);
             if indexed {
-                using(&mut region, Way::New, |pages| store.create_index(pages));
+                with_pages(&mut region, ApplyMode::New, |pages| store.create_index(pages));
             }
-            load(&mut store, &mut region, Way::New, batch(0..160_000));
+            load(&mut store, &mut region, ApplyMode::New, batch(0..160_000));
             region.begin_checkpoint();
-            load(&mut store, &mut region, Way::New, batch(160_000..170_000)).dirtied
+            load(&mut store, &mut region, ApplyMode::New, batch(160_000..170_000)).dirtied
         };
         // Expect 715 table pages, plus all 512 leaves of both the version and the key tree. Random
         // keys fill all leaves at about the same rate, and these are 80% full, as are the secondary
@@ -391,15 +396,15 @@ mod tests {
     fn index_built_later_has_the_same_entries() {
         let mut store = Store::default();
         let mut region = Region::new(10_000, 1);
-        load(&mut store, &mut region, Way::New, batch((0..9_000).step_by(3)));
-        using(&mut region, Way::New, |pages| {
+        load(&mut store, &mut region, ApplyMode::New, batch((0..9_000).step_by(3)));
+        with_pages(&mut region, ApplyMode::New, |pages| {
             store.create_index(pages);
             store.build(2_000, pages);
         });
         assert_eq!(store.unindexed(), 1_000);
-        load(&mut store, &mut region, Way::New, batch([1, 4, 10_000]));
-        using(&mut region, Way::New, |pages| store.build(2_000, pages));
-        assert_eq!((store.unindexed(), store.mismatches(region.shelf(0))), (0, 0));
+        load(&mut store, &mut region, ApplyMode::New, batch([1, 4, 10_000]));
+        with_pages(&mut region, ApplyMode::New, |pages| store.build(2_000, pages));
+        assert_eq!((store.unindexed(), store.mismatches(region.contents(0))), (0, 0));
         assert_eq!(store.column.as_ref().map(Tree::entries), Some(3_003));
     }
 
@@ -407,10 +412,10 @@ mod tests {
     fn pages_from_before_the_boot_are_neither_dirty_nor_loaded() {
         let mut store = Store::default();
         let mut region = Region::new(10_000, 1);
-        load(&mut store, &mut region, Way::Recalled, batch(0..10_000));
+        load(&mut store, &mut region, ApplyMode::Replay, batch(0..10_000));
         assert_eq!(region.dirty(), 0);
-        let touched = load(&mut store, &mut region, Way::New, batch([20_000]));
-        assert_eq!((touched.read, touched.dirtied), (3, 3));
+        let effects = load(&mut store, &mut region, ApplyMode::New, batch([20_000]));
+        assert_eq!((effects.read, effects.dirtied), (3, 3));
     }
 
     /// Hundreds of small rows share a page, a large row fills one alone, and every size reads back
@@ -423,14 +428,14 @@ mod tests {
         for (first, size, expected) in [(0, 1_100, 8), (1_000, 64, 1), (2_000, 16_000, 100)] {
             let rows = batch(first..first + 100);
             let new = store.add(&rows, &rows.written_in(size)).expect("new rows");
-            using(&mut region, Way::New, |pages| {
+            with_pages(&mut region, ApplyMode::New, |pages| {
                 new.iter().for_each(|row| store.place(row, pages))
             });
             let grown = store.table.pages.len() - before;
             assert!((expected - 1..=expected).contains(&grown), "{grown} pages for {size} bytes");
             before = store.table.pages.len();
         }
-        assert_eq!(store.mismatches(region.shelf(0)), 0);
+        assert_eq!(store.mismatches(region.contents(0)), 0);
     }
 
     proptest! {
@@ -444,16 +449,16 @@ mod tests {
             let mut all = BTreeSet::new();
             for rows in batches {
                 all.extend(rows.iter().copied());
-                load(&mut store, &mut region, Way::New, batch(rows));
+                load(&mut store, &mut region, ApplyMode::New, batch(rows));
                 prop_assert_eq!(store.rows(), all.len() as u64);
             }
-            let there: Vec<u64> = store.batches().iter().flat_map(Rows::iter).collect();
-            prop_assert_eq!(there.len(), all.len());
-            prop_assert_eq!(there.into_iter().collect::<BTreeSet<_>>(), all);
-            prop_assert_eq!(store.mismatches(region.shelf(0)), 0);
+            let stored: Vec<u64> = store.batches().iter().flat_map(Rows::iter).collect();
+            prop_assert_eq!(stored.len(), all.len());
+            prop_assert_eq!(stored.into_iter().collect::<BTreeSet<_>>(), all);
+            prop_assert_eq!(store.mismatches(region.contents(0)), 0);
             // Add a spurious entry to the first page after the table's.
-            region.shelf_mut(0).enter(1, 40, 7, 7);
-            prop_assert_eq!(store.mismatches(region.shelf(0)), 1);
+            region.contents_mut(0).add_entry(1, 40, 7, 7);
+            prop_assert_eq!(store.mismatches(region.contents(0)), 1);
         }
     }
 }

@@ -15,14 +15,14 @@
 use crate::PAGE;
 
 /// The number of key-space buckets, each with its own entry count.
-const PARTS: usize = 1 << 14;
+const BUCKETS: usize = 1 << 14;
 
 /// A page of entries.
 #[derive(Clone, Copy, Debug)]
 struct Leaf {
     /// The leaf's first bucket. It covers `buckets` buckets, a power of two.
     from: u32,
-    parts: u32,
+    buckets: u32,
     count: u32,
     /// The page that receives the next entry.
     page: u32,
@@ -30,15 +30,15 @@ struct Leaf {
 
 /// The pages that an insert changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Changed {
+pub(crate) struct ChangedPages {
     pub(crate) leaf: u32,
     /// The new page that received half of the leaf's range, if the leaf split.
-    pub(crate) half: Option<u32>,
+    pub(crate) sibling: Option<u32>,
 }
 
 /// A bucket of the key space. The fields are stored together because every insert needs both.
 #[derive(Clone, Copy, Debug, Default)]
-struct Part {
+struct Bucket {
     entries: u16,
     leaf: u16,
 }
@@ -48,39 +48,39 @@ struct Part {
 pub(crate) struct Tree {
     /// The number of entries per leaf.
     capacity: u32,
-    parts: Vec<Part>,
+    buckets: Vec<Bucket>,
     leaves: Vec<Leaf>,
 }
 
-fn part(key: u32) -> usize {
+fn bucket_of(key: u32) -> usize {
     (key >> 18) as usize
 }
 
 impl Tree {
     /// Creates an empty index whose first leaf is `page`.
     pub(crate) fn new(capacity: u32, page: u32) -> Tree {
-        let root = Leaf { from: 0, parts: PARTS as u32, count: 0, page };
-        Tree { capacity, parts: vec![Part::default(); PARTS], leaves: vec![root] }
+        let root = Leaf { from: 0, buckets: BUCKETS as u32, count: 0, page };
+        Tree { capacity, buckets: vec![Bucket::default(); BUCKETS], leaves: vec![root] }
     }
 
     /// Adds an entry. `grow` allocates a new page.
-    pub(crate) fn insert(&mut self, key: u32, grow: impl FnOnce() -> u32) -> Changed {
-        let part = &mut self.parts[part(key)];
-        part.entries += 1;
-        let at = usize::from(part.leaf);
+    pub(crate) fn insert(&mut self, key: u32, grow: impl FnOnce() -> u32) -> ChangedPages {
+        let bucket = &mut self.buckets[bucket_of(key)];
+        bucket.entries += 1;
+        let at = usize::from(bucket.leaf);
         let leaf = &mut self.leaves[at];
         leaf.count += 1;
         let page = leaf.page;
         if leaf.count < self.capacity || !leaf.count.is_multiple_of(self.capacity) {
-            return Changed { leaf: page, half: None };
+            return ChangedPages { leaf: page, sibling: None };
         }
-        let half = grow();
-        if leaf.parts == 1 {
-            leaf.page = half;
-            return Changed { leaf: page, half: None };
+        let sibling = grow();
+        if leaf.buckets == 1 {
+            leaf.page = sibling;
+            return ChangedPages { leaf: page, sibling: None };
         }
-        self.cut(at, half);
-        Changed { leaf: page, half: Some(half) }
+        self.split(at, sibling);
+        ChangedPages { leaf: page, sibling: Some(sibling) }
     }
 
     /// The size of an entry: the page size divided by the leaf capacity.
@@ -95,24 +95,24 @@ impl Tree {
 
     /// Returns the page that inserting `key` would change.
     pub(crate) fn leaf(&self, key: u32) -> u32 {
-        self.leaves[usize::from(self.parts[part(key)].leaf)].page
+        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf)].page
     }
 
     /// Splits a leaf, moving the upper half of its range to a new leaf on `page`.
-    fn cut(&mut self, at: usize, page: u32) {
+    fn split(&mut self, at: usize, page: u32) {
         let leaf = &mut self.leaves[at];
-        leaf.parts /= 2;
-        let from = leaf.from + leaf.parts;
-        let parts = leaf.parts;
+        leaf.buckets /= 2;
+        let from = leaf.from + leaf.buckets;
+        let buckets = leaf.buckets;
         let number =
             u16::try_from(self.leaves.len()).expect("there are no more leaves than buckets");
         let mut count = 0;
-        for part in &mut self.parts[from as usize..(from + parts) as usize] {
-            count += u32::from(part.entries);
-            part.leaf = number;
+        for bucket in &mut self.buckets[from as usize..(from + buckets) as usize] {
+            count += u32::from(bucket.entries);
+            bucket.leaf = number;
         }
         self.leaves[at].count -= count;
-        self.leaves.push(Leaf { from, parts, count, page });
+        self.leaves.push(Leaf { from, buckets, count, page });
     }
 
     /// The total number of entries.
@@ -123,10 +123,10 @@ impl Tree {
 
     /// Counts missing or extra entries, given all the expected `keys`.
     pub(crate) fn mismatches(&self, keys: impl Iterator<Item = u32>) -> u64 {
-        let mut expected = vec![0u16; PARTS];
-        keys.for_each(|key| expected[part(key)] += 1);
-        let differ = |(part, b): (&Part, &u16)| u64::from(part.entries.abs_diff(*b));
-        self.parts.iter().zip(&expected).map(differ).sum()
+        let mut expected = vec![0u16; BUCKETS];
+        keys.for_each(|key| expected[bucket_of(key)] += 1);
+        let differ = |(bucket, b): (&Bucket, &u16)| u64::from(bucket.entries.abs_diff(*b));
+        self.buckets.iter().zip(&expected).map(differ).sum()
     }
 }
 
@@ -153,8 +153,11 @@ mod tests {
         let fill = tree.entries() as f64 / f64::from(pages) / 100.0;
         assert!((0.62..0.76).contains(&fill), "{fill}");
         assert!(tree.leaves.iter().all(|leaf| leaf.count < 100));
-        let of = |l: &Leaf| (l.from..l.from + l.parts).map(|p| tree.parts[p as usize].entries);
-        assert!(tree.leaves.iter().all(|l| of(l).map(u32::from).sum::<u32>() == l.count));
+        let bucket_counts =
+            |l: &Leaf| (l.from..l.from + l.buckets).map(|p| tree.buckets[p as usize].entries);
+        assert!(
+            tree.leaves.iter().all(|l| bucket_counts(l).map(u32::from).sum::<u32>() == l.count)
+        );
     }
 
     #[test]

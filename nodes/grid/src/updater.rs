@@ -15,13 +15,13 @@ use host::{Host, Mutex, Plant, Thread};
 use raft_driver::Raft;
 
 use crate::Config;
-use crate::alive::Alive;
-use crate::call::{Caller, Told};
+use crate::call::{GroupClient, Proposal};
 use crate::event::GridEvent;
-use crate::lease::{Leases, Said, Sayings, Terms};
+use crate::lease::{Leases, OfferResponse, OfferResponses, RenewalParams};
 use crate::link::Links;
-use crate::meta::{self, Known};
-use crate::place::{Layout, META};
+use crate::liveness::FailureDetector;
+use crate::meta::{self, LocalLeases};
+use crate::placement::{Layout, META};
 use crate::wire::{Reply, Request};
 
 /// The state of the lease renewal loop.
@@ -32,14 +32,14 @@ pub(crate) struct Updater {
     pub(crate) config: Config,
     pub(crate) layout: Layout,
     pub(crate) raft: Raft,
-    pub(crate) known: Arc<Known>,
+    pub(crate) leases: Arc<LocalLeases>,
     pub(crate) links: Arc<Links>,
-    pub(crate) caller: Caller,
-    pub(crate) said: Mutex<Sayings>,
+    pub(crate) client: GroupClient,
+    pub(crate) offer_responses: Mutex<OfferResponses>,
     /// For each partition, the token of the last lease reported as expired.
-    pub(crate) ended: Mutex<BTreeMap<u32, u64>>,
-    pub(crate) asked: Mutex<BTreeMap<u32, u64>>,
-    pub(crate) alive: Arc<Alive>,
+    pub(crate) reported_expired: Mutex<BTreeMap<u32, u64>>,
+    pub(crate) offers_sent: Mutex<BTreeMap<u32, u64>>,
+    pub(crate) failure_detector: Arc<FailureDetector>,
 }
 
 impl Updater {
@@ -48,33 +48,33 @@ impl Updater {
         let clock = self.host.clock();
         loop {
             if self.raft.leader(META) == self.me {
-                self.look();
+                self.check_leases();
             }
             clock.sleep(self.config.lease_check).await;
         }
     }
 
     /// Sends pending offers, pings the other nodes, and submits a lease update if one is due.
-    fn look(self: &Arc<Self>) {
-        let (bytes, leases) = self.known.get();
+    fn check_leases(self: &Arc<Self>) {
+        let (bytes, leases) = self.leases.get();
         self.offer(&leases);
         let now = self.host.clock().wall();
         let mono = self.host.now();
         let others = (1..=self.layout.nodes).filter(|id| *id != self.me);
-        self.alive.ask(mono, others, (&self.thread, &self.links));
-        let terms = Terms {
+        self.failure_detector.ping(mono, others, (&self.thread, &self.links));
+        let params = RenewalParams {
             interval: self.config.lease_interval,
             partitions: self.layout.partitions,
             replicas: &|partition| self.layout.replicas(partition).collect(),
-            lives: &|node| node == self.me || self.alive.is(node, mono),
-            early: self.host.planted(Plant("lease_passed_early")),
+            is_alive: &|node| node == self.me || self.failure_detector.is_alive(node, mono),
+            reassign_early: self.host.planted(Plant("lease_passed_early")),
         };
-        let next = leases.renewed(now, &terms, &self.said.lock());
-        let Some((next, ended)) = next else { return };
-        for (partition, candidate) in ended {
+        let next = leases.renewed(now, &params, &self.offer_responses.lock());
+        let Some((next, expired)) = next else { return };
+        for (partition, candidate) in expired {
             // While an update is pending, every check finds the same expired leases.
             let token = leases.0[partition as usize].token;
-            if self.ended.lock().insert(partition, token) != Some(token) {
+            if self.reported_expired.lock().insert(partition, token) != Some(token) {
                 self.host.emit(GridEvent::LeaseExpired { partition, candidate });
             }
         }
@@ -83,27 +83,27 @@ impl Updater {
         let times = if self.host.planted(Plant("leases_asked_twice")) { 2 } else { 1 };
         for time in 0..times {
             let swap = meta::swap(number + time, &bytes, &next.encode());
-            let own = self.clone();
-            drop(self.thread.spawn("grid_lease", async move { own.ask(swap).await }));
+            let this = self.clone();
+            drop(self.thread.spawn("grid_lease", async move { this.submit_update(swap).await }));
         }
     }
 
-    async fn ask(&self, swap: Bytes) {
+    async fn submit_update(&self, swap: Bytes) {
         let clock = self.host.clock();
         let began = clock.now();
-        let outcome = self.caller.call(&Told::short(swap)).await;
+        let outcome = self.client.call(&Proposal::without_body(swap)).await;
         let took = clock.now().since(began);
         let took_ns = nanos(took);
         let interval_ns = nanos(self.config.lease_interval);
-        let won = outcome.as_ref().is_ok_and(|answer| meta::swapped(answer));
-        let known_ns = won.then(|| nanos(self.known.since().since(began)));
+        let succeeded = outcome.as_ref().is_ok_and(|response| meta::swapped(response));
+        let known_ns = succeeded.then(|| nanos(self.leases.changed_at().since(began)));
         self.host.emit(GridEvent::LeaseAsked { took_ns, known_ns });
         match outcome {
             Ok(_) => {
                 if took > self.config.lease_interval {
                     self.host.emit(GridEvent::LeaseSlow { took_ns, interval_ns });
                 }
-                if !won {
+                if !succeeded {
                     self.host.emit(GridEvent::LeaseOutdated);
                 }
             }
@@ -114,23 +114,32 @@ impl Updater {
     /// Sends each unaccepted lease offer to its candidate.
     fn offer(self: &Arc<Self>, leases: &Leases) {
         for (partition, lease) in (0..).zip(&leases.0).filter(|(_, lease)| !lease.accepted) {
-            let known = self.said.lock().get(&partition).is_some_and(|said| said.0 == lease.token);
-            if known || self.asked.lock().insert(partition, lease.token) == Some(lease.token) {
+            let responded = self
+                .offer_responses
+                .lock()
+                .get(&partition)
+                .is_some_and(|offer_response| offer_response.0 == lease.token);
+            if responded
+                || self.offers_sent.lock().insert(partition, lease.token) == Some(lease.token)
+            {
                 continue;
             }
-            let own = self.clone();
+            let this = self.clone();
             let lease = *lease;
             drop(self.thread.spawn("grid_offer", async move {
                 let request = Request::Grant { partition };
-                let said = match own.links.ask(lease.holder, &request, Bytes::new()).await {
-                    Ok(Reply::Done) => Said::Accepts,
-                    Ok(Reply::Leader(leader)) if leader != 0 => Said::Passes(leader),
-                    _ => {
-                        own.asked.lock().remove(&partition);
-                        return;
-                    }
-                };
-                own.said.lock().insert(partition, (lease.token, said));
+                let offer_response =
+                    match this.links.request(lease.holder, &request, Bytes::new()).await {
+                        Ok(Reply::Done) => OfferResponse::Accepted,
+                        Ok(Reply::Leader(leader)) if leader != 0 => {
+                            OfferResponse::Redirected(leader)
+                        }
+                        _ => {
+                            this.offers_sent.lock().remove(&partition);
+                            return;
+                        }
+                    };
+                this.offer_responses.lock().insert(partition, (lease.token, offer_response));
             }));
         }
     }

@@ -67,7 +67,7 @@ pub(crate) enum Reply {
     Leader(u64),
 }
 
-fn frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
+fn encode_frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
     let mut out = BytesMut::with_capacity(12 + head.len());
     out.put_u32_le(head.len() as u32);
     out.put_u64_le(id);
@@ -78,7 +78,7 @@ fn frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
 }
 
 /// Splits a frame into its request id, header and body.
-fn open(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
+fn split_frame(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
     let mut reader = Reader::new(frame);
     let start = reader.take(12)?;
     let mut n = Numbers(&start);
@@ -101,32 +101,32 @@ impl Request {
 
     pub(crate) fn encode(&self, id: u64, body: Bytes) -> Chunks {
         let mut out = BytesMut::new();
-        let mut one = |kind: u8, number: u32| {
+        let mut put_header = |kind: u8, number: u32| {
             out.put_u8(kind);
             out.put_u32_le(number);
         };
         match self {
-            Request::Primaries => one(0, 0),
+            Request::Primaries => put_header(0, 0),
             Request::Upsert { partition, token, rows } => {
-                one(1, *partition);
+                put_header(1, *partition);
                 out.put_u64_le(*token);
                 rows.encode(&mut out);
             }
-            Request::Index { partition } => one(2, *partition),
-            Request::Scan { partition } => one(3, *partition),
+            Request::Index { partition } => put_header(2, *partition),
+            Request::Scan { partition } => put_header(3, *partition),
             Request::Command { group, context } => {
-                one(4, *group);
+                put_header(4, *group);
                 out.put_slice(context);
             }
-            Request::Grant { partition } => one(5, *partition),
-            Request::Read { partition } => one(6, *partition),
-            Request::Compare { partition } => one(7, *partition),
+            Request::Grant { partition } => put_header(5, *partition),
+            Request::Read { partition } => put_header(6, *partition),
+            Request::Compare { partition } => put_header(7, *partition),
         }
-        frame(id, out, body)
+        encode_frame(id, out, body)
     }
 
     pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Request, Bytes)> {
-        let (id, head, body) = open(frame)?;
+        let (id, head, body) = split_frame(frame)?;
         let mut n = Numbers(&head);
         let kind = n.u8()?;
         let number = n.u32()?;
@@ -174,20 +174,20 @@ impl Reply {
                     out.put_slice(&one);
                 }
             }
-            Reply::Applied(answer) => {
+            Reply::Applied(response) => {
                 out.put_u8(4);
-                out.put_slice(answer);
+                out.put_slice(response);
             }
             Reply::Leader(node) => {
                 out.put_u8(5);
                 out.put_u64_le(*node);
             }
         }
-        frame(id, out, Bytes::new())
+        encode_frame(id, out, Bytes::new())
     }
 
     pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Reply)> {
-        let (id, head, _) = open(frame)?;
+        let (id, head, _) = split_frame(frame)?;
         let mut n = Numbers(&head);
         let reply = match n.u8()? {
             0 => Reply::Done,
@@ -215,13 +215,13 @@ impl Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rows::Gathering;
+    use crate::rows::RowsBuilder;
     use proptest::prelude::*;
 
     fn rows(from: u64) -> Rows {
-        let mut gathering = Gathering::default();
-        (from..from + 500).step_by(3).for_each(|row| gathering.push(row));
-        gathering.take().expect("the batch is not empty")
+        let mut builder = RowsBuilder::default();
+        (from..from + 500).step_by(3).for_each(|row| builder.push(row));
+        builder.take().expect("the batch is not empty")
     }
 
     #[test]

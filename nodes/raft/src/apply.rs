@@ -13,18 +13,18 @@ use host::{Chunks, Host, Mutex, Reservation, Thread, Work};
 use raft::eraftpb::{ConfState, Entry};
 use tokio::sync::Notify;
 
-use crate::answer::Answer;
-use crate::chain::ENVELOPE;
+use crate::chain::CRC_PREFIX_LEN;
 use crate::driver::Input;
 use crate::event::RaftEvent;
 use crate::format::foreign;
-use crate::log::Mark;
+use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
-use crate::members::{is_change, read as read_change};
+use crate::members::{decode_change as read_change, is_change};
 use crate::plants::Plants;
+use crate::responder::Responder;
 use crate::snapshot::file::Image;
-use crate::snapshot::read::{Link, read};
-use crate::snapshot::take::TakeJob;
+use crate::snapshot::read::{SnapshotFile, read};
+use crate::snapshot::take::SnapshotJob;
 use crate::{Applied, ProposeError};
 
 /// Asynchronous work that a state machine still has to do, on the apply thread and on disk.
@@ -107,20 +107,20 @@ impl StateMachine for Stateless {
 }
 
 /// The callback of a proposal.
-pub(crate) type Reply = Answer<Applied>;
+pub(crate) type ProposalReply = Responder<Applied>;
 
 /// A proposal that is in the log and is waiting to be applied.
 pub(crate) struct Waiter {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) bytes: u64,
-    pub(crate) reply: Reply,
+    pub(crate) reply: ProposalReply,
 }
 
 /// A state machine and the position of the last entry applied to it.
 pub(crate) struct Replica {
     pub(crate) machine: Box<dyn StateMachine>,
-    pub(crate) mark: Mark,
+    pub(crate) position: LogPosition,
     pub(crate) conf: ConfState,
     /// A snapshot is being taken.
     pub(crate) snapshotting: bool,
@@ -129,29 +129,38 @@ pub(crate) struct Replica {
     /// The index at which the next snapshot is due.
     pub(crate) next_snapshot: u64,
     /// The files of the newest snapshot, oldest first.
-    pub(crate) links: Vec<Link>,
+    pub(crate) links: Vec<SnapshotFile>,
     /// The memory reserved for a peer's snapshot until it is restored, if it is loaded whole.
-    pub(crate) piece: Option<Reservation>,
+    pub(crate) restore_memory: Option<Reservation>,
 }
 
 impl Replica {
     /// Creates a replica whose state machine is at the given log position.
     pub(crate) fn new(
         machine: Box<dyn StateMachine>,
-        mark: Mark,
+        position: LogPosition,
         conf: ConfState,
         next_snapshot: u64,
     ) -> Replica {
         let snapshotting = false;
         let writing = false;
         let links = Vec::new();
-        let piece = None;
-        Replica { machine, mark, conf, snapshotting, writing, next_snapshot, links, piece }
+        let restore_memory = None;
+        Replica {
+            machine,
+            position,
+            conf,
+            snapshotting,
+            writing,
+            next_snapshot,
+            links,
+            restore_memory,
+        }
     }
 
     /// Records a newly written snapshot file: a full snapshot if `since` is 0, otherwise a delta.
     /// Ignores the file if a peer's snapshot has superseded it.
-    pub(crate) fn linked(&mut self, since: u64, link: Link) {
+    pub(crate) fn record_snapshot_file(&mut self, since: u64, link: SnapshotFile) {
         let last = self.links.last().map_or(0, |link| link.index);
         if since == 0 && link.index >= last {
             self.links = vec![link];
@@ -162,16 +171,16 @@ impl Replica {
 
     /// Marks a snapshot as started. Returns false if one is already in progress.
     pub(crate) fn begin_snapshot(&mut self) -> bool {
-        let begins = !self.snapshotting;
-        (self.snapshotting, self.writing) = (true, self.writing || begins);
-        begins
+        let started = !self.snapshotting;
+        (self.snapshotting, self.writing) = (true, self.writing || started);
+        started
     }
 
     /// Schedules a retry of a failed snapshot after a tenth of the snapshot interval. An immediate
     /// retry may be just as costly and fail again, and waiting a full interval lets the log grow.
-    pub(crate) fn try_again(&mut self, every: u64) {
+    pub(crate) fn schedule_snapshot_retry(&mut self, every: u64) {
         self.snapshotting = false;
-        self.next_snapshot = self.next_snapshot.min(self.mark.index + (every / 10).max(1));
+        self.next_snapshot = self.next_snapshot.min(self.position.index + (every / 10).max(1));
     }
 }
 
@@ -184,12 +193,12 @@ pub(crate) enum ApplyJob {
     Entries {
         group: u32,
         entries: Vec<Entry>,
-        mark: Mark,
+        position: LogPosition,
         conf: Option<ConfState>,
         waiters: Vec<Waiter>,
     },
     /// Replaces the state with the snapshot file for `position`.
-    Install { group: u32, mark: Mark },
+    Install { group: u32, position: LogPosition },
 }
 
 impl ApplyJob {
@@ -207,26 +216,26 @@ pub(crate) struct Applier {
     pub(crate) thread: Thread,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     /// `snapshot_every` and this host's offset in it.
-    pub(crate) rhythm: Rhythm,
+    pub(crate) schedule: SnapshotSchedule,
     pub(crate) jobs: Mailbox<ApplyJob>,
-    pub(crate) take: Mailbox<TakeJob>,
+    pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
     pub(crate) inbox: Mailbox<Input>,
     /// Whether a read in any group is waiting for the state machine.
-    pub(crate) awaited: Arc<AtomicBool>,
+    pub(crate) readers_waiting: Arc<AtomicBool>,
     /// Notified after each snapshot is written. `None` if entries are applied during snapshots.
-    pub(crate) written: Option<Arc<Notify>>,
+    pub(crate) snapshot_written: Option<Arc<Notify>>,
 }
 
 /// Snapshots are due at indices where `index % every == offset`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rhythm {
+pub(crate) struct SnapshotSchedule {
     pub(crate) every: u64,
     pub(crate) offset: u64,
 }
 
-impl Rhythm {
+impl SnapshotSchedule {
     /// Returns the first index after `index` at which a snapshot is due.
-    pub(crate) fn after(self, index: u64) -> u64 {
+    pub(crate) fn next_after(self, index: u64) -> u64 {
         assert!(self.offset < self.every);
         let next = index + 1;
         next + (self.every + self.offset - next % self.every) % self.every
@@ -236,28 +245,32 @@ impl Rhythm {
 impl Applier {
     /// Runs jobs until the mailbox is closed or a fatal error occurs.
     pub(crate) async fn run(self) {
-        let mut round = Vec::new();
+        let mut batch = Vec::new();
         let mut reports = Vec::new();
-        while self.jobs.take(&mut round).await {
-            for job in round.drain(..) {
-                if let Some(written) = &self.written {
-                    self.idle(job.group(), written, &mut reports).await;
+        while self.jobs.take(&mut batch).await {
+            for job in batch.drain(..) {
+                if let Some(written) = &self.snapshot_written {
+                    self.wait_for_snapshot(job.group(), written, &mut reports).await;
                 }
-                let report = match job {
-                    ApplyJob::Entries { group, entries, mark, conf, waiters } => {
-                        match self.entries(group, &entries, (mark, conf), waiters).await {
-                            Ok(()) => Input::Applied { group, index: mark.index },
+                let report =
+                    match job {
+                        ApplyJob::Entries { group, entries, position, conf, waiters } => match self
+                            .apply_and_respond(group, &entries, (position, conf), waiters)
+                            .await
+                        {
+                            Ok(()) => Input::Applied { group, index: position.index },
                             Err(error) => Input::Failed(error),
+                        },
+                        ApplyJob::Install { group, position } => {
+                            match self.install(group, position).await {
+                                Ok(()) => Input::Applied { group, index: position.index },
+                                Err(error) => Input::Failed(error),
+                            }
                         }
-                    }
-                    ApplyJob::Install { group, mark } => match self.install(group, mark).await {
-                        Ok(()) => Input::Applied { group, index: mark.index },
-                        Err(error) => Input::Failed(error),
-                    },
-                };
-                let ends = matches!(report, Input::Failed(_));
+                    };
+                let fatal = matches!(report, Input::Failed(_));
                 reports.push(report);
-                if ends {
+                if fatal {
                     return self.report(&mut reports);
                 }
                 if self.plants.neutral_yield_between_jobs {
@@ -272,11 +285,11 @@ impl Applier {
     /// the loop is woken only for an error or a waiting read.
     fn report(&self, reports: &mut Vec<Input>) {
         let failed = reports.iter().any(|r| matches!(r, Input::Failed(_)));
-        self.inbox.push_lazily(reports, || failed || self.awaited.load(Ordering::SeqCst));
+        self.inbox.push_lazily(reports, || failed || self.readers_waiting.load(Ordering::SeqCst));
     }
 
     /// Waits while a snapshot of the group is being written, as DotNext's applier does.
-    async fn idle(&self, group: u32, written: &Notify, reports: &mut Vec<Input>) {
+    async fn wait_for_snapshot(&self, group: u32, written: &Notify, reports: &mut Vec<Input>) {
         while self.replicas[&group].lock().writing {
             self.report(reports);
             written.notified().await;
@@ -285,35 +298,35 @@ impl Applier {
 
     /// Applies entries. If `StateMachine::settles` is true, responds to the proposers only after
     /// `settle` completes.
-    async fn entries(
+    async fn apply_and_respond(
         &self,
         group: u32,
         entries: &[Entry],
-        (mark, conf): (Mark, Option<ConfState>),
+        (position, conf): (LogPosition, Option<ConfState>),
         waiters: Vec<Waiter>,
     ) -> io::Result<()> {
-        self.check(group, entries)?;
-        let mut told = Vec::new();
-        let (due, settling) = self.apply(group, entries, (mark, conf), waiters, &mut told);
+        self.check_known(group, entries)?;
+        let mut deferred = Vec::new();
+        let (due, settling) = self.apply(group, entries, (position, conf), waiters, &mut deferred);
         if let Some(settling) = settling {
             settling.await?;
         }
-        told.drain(..).for_each(|(reply, outcome): (Reply, _)| reply.give(outcome));
+        deferred.drain(..).for_each(|(reply, outcome): (ProposalReply, _)| reply.respond(outcome));
         if due {
-            let _ = self.take.push(TakeJob::Take { group });
+            let _ = self.snapshot_jobs.push(SnapshotJob::Take { group });
         }
         Ok(())
     }
 
     /// Fails if any entry is unknown to this version of the program.
-    fn check(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
+    fn check_known(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
-        let knows = |entry: &&Entry| match entry.context.get(ENVELOPE..) {
+        let is_known = |entry: &&Entry| match entry.context.get(CRC_PREFIX_LEN..) {
             _ if is_change(entry) => read_change(entry).is_some(),
             Some(context) => replica.machine.knows(context),
             None => true,
         };
-        match entries.iter().find(|entry| !knows(entry)) {
+        match entries.iter().find(|entry| !is_known(entry)) {
             Some(entry) => Err(foreign(format!("entry {} of group {group}", entry.index))),
             None => Ok(()),
         }
@@ -325,18 +338,22 @@ impl Applier {
         &self,
         group: u32,
         entries: &[Entry],
-        (mark, conf): (Mark, Option<ConfState>),
+        (position, conf): (LogPosition, Option<ConfState>),
         waiters: Vec<Waiter>,
-        told: &mut Vec<(Reply, Result<Applied, ProposeError>)>,
+        deferred: &mut Vec<(ProposalReply, Result<Applied, ProposeError>)>,
     ) -> (bool, Option<Settling>) {
         let mut replica = self.replicas[&group].lock();
-        assert_eq!(replica.mark.index + 1, entries[0].index, "entries are applied once, in order");
+        assert_eq!(
+            replica.position.index + 1,
+            entries[0].index,
+            "entries are applied once, in order"
+        );
         let settles = replica.machine.settles();
         let mut waiters = waiters.into_iter().peekable();
         for entry in entries {
-            let command = entry.context.len() >= ENVELOPE && !is_change(entry);
-            let reply = if command {
-                let context = entry.context.slice(ENVELOPE..);
+            let is_command = entry.context.len() >= CRC_PREFIX_LEN && !is_change(entry);
+            let reply = if is_command {
+                let context = entry.context.slice(CRC_PREFIX_LEN..);
                 replica.machine.apply(entry.index, entry.term, &context, &entry.data)
             } else {
                 Bytes::new()
@@ -344,9 +361,9 @@ impl Applier {
             while let Some(waiter) = waiters.next_if(|w| w.index <= entry.index) {
                 // After a leader change, the index alone does not identify a proposal. See the
                 // section on clients in the "Students' Guide to Raft".
-                let own = waiter.term == entry.term || self.plants.answer_by_index_alone;
+                let same_term = waiter.term == entry.term || self.plants.answer_by_index_alone;
                 let outcome = match waiter.index == entry.index {
-                    true if own => {
+                    true if same_term => {
                         Ok(Applied { index: entry.index, term: entry.term, reply: reply.clone() })
                     }
                     // A different entry was applied at this index, so the proposal never will be.
@@ -354,40 +371,40 @@ impl Applier {
                     false => Err(ProposeError::Stopped),
                 };
                 match settles {
-                    true => told.push((waiter.reply, outcome)),
-                    false => waiter.reply.give(outcome),
+                    true => deferred.push((waiter.reply, outcome)),
+                    false => waiter.reply.respond(outcome),
                 }
             }
         }
-        replica.mark = mark;
+        replica.position = position;
         if let Some(conf) = conf {
             replica.conf = conf;
         }
         let state_hash = replica.machine.state_hash();
-        let due = mark.index >= replica.next_snapshot && replica.begin_snapshot();
+        let due = position.index >= replica.next_snapshot && replica.begin_snapshot();
         if due {
-            replica.next_snapshot = self.rhythm.after(mark.index);
+            replica.next_snapshot = self.schedule.next_after(position.index);
         }
         let settling = replica.machine.settle();
         drop(replica);
         let first = entries[0].index;
-        let last = mark.index;
-        let chain = mark.chain;
+        let last = position.index;
+        let chain = position.chain;
         self.host.emit(RaftEvent::Applied { group, first, last, chain, state_hash });
         (due, settling)
     }
 
-    async fn install(&self, group: u32, mark: Mark) -> io::Result<()> {
-        let mut whole = read(&self.host, group, mark).await?;
-        let work = Work { kind: "snapshot_restore", bytes: whole.bytes() };
+    async fn install(&self, group: u32, position: LogPosition) -> io::Result<()> {
+        let mut snapshot = read(&self.host, group, position).await?;
+        let work = Work { kind: "snapshot_restore", bytes: snapshot.bytes() };
         let replica = &self.replicas[&group];
         let restore = || {
             let mut replica = replica.lock();
-            (replica.conf, replica.piece) = (std::mem::take(&mut whole.conf), None);
-            replica.links = std::mem::take(&mut whole.links);
-            whole.restore(&mut *replica.machine)?;
-            replica.mark = mark;
-            replica.next_snapshot = self.rhythm.after(mark.index);
+            (replica.conf, replica.restore_memory) = (std::mem::take(&mut snapshot.conf), None);
+            replica.links = std::mem::take(&mut snapshot.files);
+            snapshot.restore(&mut *replica.machine)?;
+            replica.position = position;
+            replica.next_snapshot = self.schedule.next_after(position.index);
             io::Result::Ok(replica.machine.state_hash())
         };
         let state_hash = self.thread.run(work, restore).await?;
@@ -395,7 +412,7 @@ impl Applier {
         if let Some(settling) = settling {
             settling.await?;
         }
-        let Mark { index, term, chain } = mark;
+        let LogPosition { index, term, chain } = position;
         self.host.emit(RaftEvent::SnapshotInstalled { group, index, term, chain, state_hash });
         Ok(())
     }
@@ -403,7 +420,7 @@ impl Applier {
 
 /// Reserves memory for restoring a snapshot in one piece. Emits `RestoreFailed` if there is not
 /// enough.
-pub(crate) fn restoring(
+pub(crate) fn reserve_restore_memory(
     host: &Host,
     (group, index): (u32, u64),
     bytes: u64,
@@ -416,23 +433,23 @@ pub(crate) fn restoring(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chain::seal;
+    use crate::chain::prefix_crc;
     use raft::eraftpb::EntryType;
     use std::pin::pin;
     use std::task::{Context, Waker};
-    use test_machine::{TestMachine, at_once};
+    use test_machine::{TestMachine, poll_once};
 
     #[test]
     fn snapshots_are_due_at_the_hosts_offset() {
-        let rhythm = Rhythm { every: 100, offset: 30 };
-        assert_eq!([0, 29, 30, 129, 130].map(|i| rhythm.after(i)), [30, 30, 130, 130, 230]);
-        let equal = Rhythm { every: 100, offset: 0 };
-        assert_eq!([0, 99, 100].map(|i| equal.after(i)), [100, 100, 200]);
+        let schedule = SnapshotSchedule { every: 100, offset: 30 };
+        assert_eq!([0, 29, 30, 129, 130].map(|i| schedule.next_after(i)), [30, 30, 130, 130, 230]);
+        let equal = SnapshotSchedule { every: 100, offset: 0 };
+        assert_eq!([0, 99, 100].map(|i| equal.next_after(i)), [100, 100, 200]);
     }
 
-    struct Nothing;
+    struct NoopMachine;
 
-    impl StateMachine for Nothing {
+    impl StateMachine for NoopMachine {
         fn knows(&self, context: &[u8]) -> bool {
             context != b"later"
         }
@@ -460,41 +477,48 @@ mod tests {
             host,
             plants: Plants::default(),
             replicas: BTreeMap::from([(1, replica.clone())]),
-            rhythm: Rhythm { every: 1000, offset: 0 },
+            schedule: SnapshotSchedule { every: 1000, offset: 0 },
             jobs: Mailbox::new(),
-            take: Mailbox::new(),
+            snapshot_jobs: Mailbox::new(),
             inbox: Mailbox::new(),
-            awaited: Arc::default(),
-            written,
+            readers_waiting: Arc::default(),
+            snapshot_written: written,
         }
     }
 
     #[test]
     fn unknown_entry_stops_the_node_before_its_batch_is_applied() {
-        let command = |context: &[u8]| (EntryType::EntryNormal, seal(context, 0));
+        let command = |context: &[u8]| (EntryType::EntryNormal, prefix_crc(context, 0));
         let change = (EntryType::EntryConfChange, Bytes::new());
-        for (unknown, after) in [(command(b"later"), 1), (change, 1), (command(b"now"), 4)] {
-            let replica = Replica::new(Box::new(Nothing), Mark::START, ConfState::default(), 1000);
+        for (unknown, expected_applied) in
+            [(command(b"later"), 1), (change, 1), (command(b"now"), 4)]
+        {
+            let replica =
+                Replica::new(Box::new(NoopMachine), LogPosition::START, ConfState::default(), 1000);
             let replica = Arc::new(Mutex::new(replica));
             let applier = applier(&replica, None);
             let jobs = applier.jobs.clone();
             let inbox = applier.inbox.clone();
-            let mut at = 0;
+            let mut last_index = 0;
             for batch in [vec![command(b"1")], vec![command(b"2"), unknown], vec![command(b"4")]] {
                 let entry = |(kind, context)| {
-                    at += 1;
-                    let mut entry = Entry { index: at, term: 1, context, ..Entry::default() };
+                    last_index += 1;
+                    let mut entry =
+                        Entry { index: last_index, term: 1, context, ..Entry::default() };
                     entry.set_entry_type(kind);
                     entry
                 };
                 let entries = batch.into_iter().map(entry).collect();
-                let mark = Mark { index: at, term: 1, chain: at };
+                let position = LogPosition { index: last_index, term: 1, chain: last_index };
                 let waiters = Vec::new();
-                let job = ApplyJob::Entries { group: 1, entries, mark, conf: None, waiters };
+                let job = ApplyJob::Entries { group: 1, entries, position, conf: None, waiters };
                 assert!(jobs.push(job).is_ok());
             }
-            let ended = at_once(applier.run()).is_some();
-            assert_eq!((ended, replica.lock().mark.index), (after == 1, after));
+            let ended = poll_once(applier.run()).is_some();
+            assert_eq!(
+                (ended, replica.lock().position.index),
+                (expected_applied == 1, expected_applied)
+            );
             let last = inbox.take_now().pop();
             match last {
                 Some(Input::Failed(why)) if ended => assert_eq!(
@@ -511,25 +535,25 @@ mod tests {
     fn apply_waits_for_snapshot_write_when_configured() {
         for waits in [false, true] {
             let mut replica =
-                Replica::new(Box::new(Nothing), Mark::START, ConfState::default(), 1000);
+                Replica::new(Box::new(NoopMachine), LogPosition::START, ConfState::default(), 1000);
             assert!(replica.begin_snapshot());
             let replica = Arc::new(Mutex::new(replica));
             let written = Arc::new(Notify::new());
             let applier = applier(&replica, waits.then(|| written.clone()));
             let entries = vec![Entry { index: 1, term: 1, ..Entry::default() }];
-            let mark = Mark { index: 1, term: 1, chain: 1 };
+            let position = LogPosition { index: 1, term: 1, chain: 1 };
             let waiters = Vec::new();
-            let job = ApplyJob::Entries { group: 1, entries, mark, conf: None, waiters };
+            let job = ApplyJob::Entries { group: 1, entries, position, conf: None, waiters };
             assert!(applier.jobs.push(job).is_ok());
             let mut task = pin!(applier.run());
-            let mut turn = || {
+            let mut poll = || {
                 let _ = task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-                replica.lock().mark.index
+                replica.lock().position.index
             };
-            assert_eq!(turn(), u64::from(!waits));
+            assert_eq!(poll(), u64::from(!waits));
             replica.lock().writing = false;
             written.notify_one();
-            assert_eq!(turn(), 1);
+            assert_eq!(poll(), 1);
         }
     }
 }

@@ -12,7 +12,9 @@ use raft::eraftpb::ConfState;
 use raft::{RawNode, ReadOnlyOption};
 use tokio::sync::Notify;
 
-use crate::apply::{Applier, Replica, Rhythm, SharedReplica, StateMachine, restoring};
+use crate::apply::{
+    Applier, Replica, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
+};
 use crate::config::{
     CommitNotice, Config, EmptyVotes, SnapshotForm, SnapshotKind, SnapshotPhase, Transport, WalSync,
 };
@@ -25,20 +27,20 @@ use crate::members::Membership;
 use crate::plants::Plants;
 use crate::snapshot::file::path;
 use crate::snapshot::read::read;
-use crate::snapshot::take::{BUFFER, Taker};
-use crate::transport::accept::{self, Accept};
+use crate::snapshot::take::{BUFFER, Snapshotter};
+use crate::transport::accept::{self, Acceptor};
 use crate::transport::cluster_hash;
-use crate::transport::codec::Sums;
+use crate::transport::codec::ChecksumMode;
 use crate::transport::link::{self, Link, LinkConfig};
 use crate::wal::codec::Owner;
 use crate::wal::recover::recover;
-use crate::wal::writer::{Acks, Cycle, Writer};
+use crate::wal::writer::{AckMode, SyncPolicy, Writer};
 use crate::{Raft, Shared};
 
 /// A frame is closed once it reaches this many bytes. It always holds at least one message.
 const FRAME_BYTES: u64 = 2_000_000;
 /// A leader rejects proposals while more than this many bytes are uncommitted.
-const UNCOMMITTED_BYTES: u64 = 256_000_000;
+const MAX_UNCOMMITTED_BYTES: u64 = 256_000_000;
 
 pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.into())
@@ -53,18 +55,18 @@ pub async fn start(
     groups: &[u32],
     machines: impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<Raft> {
-    let (driver, listener) = recovered(host, config, members, groups, machines).await?;
+    let (driver, listener) = recover_driver(host, config, members, groups, machines).await?;
     let shared = driver.shared.clone();
     let accept = driver.accept.clone();
     let thread = host.thread(config.raft_thread.0);
-    run(host, config, driver, |tasks| {
+    spawn_tasks(host, config, driver, |tasks| {
         tasks.push(thread.spawn("raft_accept", accept::run(accept, listener)));
     });
     Ok(Raft::new(shared))
 }
 
 /// Recovers from disk. Returns the driver, not yet running, and the listener for peer connections.
-pub(crate) async fn recovered(
+pub(crate) async fn recover_driver(
     host: &Host,
     config: &Config,
     members: &Members,
@@ -76,27 +78,27 @@ pub(crate) async fn recovered(
         .get(members.me)
         .ok_or_else(|| invalid("this host is not in the cluster's member list"))?;
     let groups: Vec<u32> = groups.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
-    let fresh = first_voters(config, members)?;
+    let initial_conf = initial_voters(config, members)?;
     let disk = host.disk();
     let salt = host.rng("wal_salt", 0).below(1 << 32) as u32;
     let limit = config.wal_segment.0;
     let owner = owner(config, members)?;
     let plants = Plants::of(host);
-    let recovered = recover(&disk, limit, &groups, &fresh, (salt, owner), plants).await?;
-    if let Some((segment, offset, bytes)) = recovered.cut {
+    let recovered = recover(&disk, limit, &groups, &initial_conf, (salt, owner), plants).await?;
+    if let Some((segment, offset, bytes)) = recovered.truncated {
         host.emit(RaftEvent::TailCut { group: 0, segment, offset, bytes });
     }
-    no_strangers(recovered.logs.keys(), &groups)?;
-    let replicas = replicas(host, config, plants, &recovered.logs, &machines).await?;
+    check_groups_configured(recovered.logs.keys(), &groups)?;
+    let replicas = restore_replicas(host, config, plants, &recovered.logs, &machines).await?;
     remove_orphans(host, &replicas).await?;
-    let chained = chained(config, &replicas);
+    let chained = uses_snapshot_chains(config, &replicas);
     let listener = host.net().listen(&me.peer_addr).await?;
 
     let inbox = Mailbox::new();
     let raft_groups = raft_groups(host, config, plants, me.id, recovered.logs)?;
-    let begin = raft_groups.iter().map(|g| g.membership.clone()).collect();
-    let shared = Arc::new(Shared::new(inbox.clone(), groups.clone(), begin));
-    let accept = Arc::new(receiving(host, config, members, (groups, &replicas), &inbox));
+    let memberships = raft_groups.iter().map(|g| g.membership.clone()).collect();
+    let shared = Arc::new(Shared::new(inbox.clone(), groups.clone(), memberships));
+    let accept = Arc::new(acceptor(host, config, members, (groups, &replicas), &inbox));
     let driver = Driver {
         host: host.clone(),
         config: config.clone(),
@@ -110,19 +112,19 @@ pub(crate) async fn recovered(
         dirty: (0..shared.groups.len()).collect(),
         is_dirty: vec![true; shared.groups.len()],
         peers: peers(host, config, plants, members, &inbox),
-        known: members.all.iter().map(|m| m.id).collect(),
+        host_ids: members.all.iter().map(|m| m.id).collect(),
         layout: recovered.layout,
-        outstanding: VecDeque::new(),
+        pending_writes: VecDeque::new(),
         wal: Mailbox::new(),
         apply: Mailbox::new(),
         apply_jobs: Vec::new(),
-        awaited: Arc::default(),
-        take: Mailbox::new(),
+        readers_waiting: Arc::default(),
+        snapshot_jobs: Mailbox::new(),
         replicas,
         chained,
         ticks: ticks(host, config),
         now: host.now(),
-        stop_by: None,
+        shutdown_deadline: None,
         shared,
         accept,
         writer: None,
@@ -133,7 +135,10 @@ pub(crate) async fn recovered(
 }
 
 /// Rejects a log that contains a group that is not configured.
-fn no_strangers<'a>(mut logs: impl Iterator<Item = &'a u32>, groups: &[u32]) -> io::Result<()> {
+fn check_groups_configured<'a>(
+    mut logs: impl Iterator<Item = &'a u32>,
+    groups: &[u32],
+) -> io::Result<()> {
     match logs.find(|group| groups.binary_search(group).is_err()) {
         None => Ok(()),
         Some(group) => {
@@ -151,7 +156,7 @@ pub(crate) fn owner(config: &Config, members: &Members) -> io::Result<Owner> {
 }
 
 /// Returns the initial voters, which apply until the log changes the membership.
-pub(crate) fn first_voters(config: &Config, members: &Members) -> io::Result<ConfState> {
+pub(crate) fn initial_voters(config: &Config, members: &Members) -> io::Result<ConfState> {
     let all = members.all.len();
     let wanted = config.voters as usize;
     if wanted > all {
@@ -169,32 +174,32 @@ pub(crate) fn first_voters(config: &Config, members: &Members) -> io::Result<Con
     Ok(ConfState { voters, ..ConfState::default() })
 }
 
-fn rhythm(host: &Host, config: &Config) -> Rhythm {
+fn snapshot_schedule(host: &Host, config: &Config) -> SnapshotSchedule {
     let every = config.snapshot_every;
     let offset = match config.snapshot_phase {
         SnapshotPhase::Own => host.rng("snapshot_phase", 0).below(every),
         SnapshotPhase::Equal => 0,
     };
-    Rhythm { every, offset }
+    SnapshotSchedule { every, offset }
 }
 
 /// Creates the state for accepting connections from all other members.
-fn receiving(
+fn acceptor(
     host: &Host,
     config: &Config,
     members: &Members,
     (groups, replicas): (Vec<u32>, &BTreeMap<u32, SharedReplica>),
     inbox: &Mailbox<Input>,
-) -> Accept {
+) -> Acceptor {
     let unchecked = Plants::of(host).frame_unchecked;
-    Accept {
+    Acceptor {
         host: host.clone(),
         thread: host.thread(config.raft_thread.0),
         me: members.me,
         cluster: cluster_hash(members, config.voters),
         peers: members.all.iter().map(|m| m.id).filter(|id| *id != members.me).collect(),
         groups,
-        sums: if unchecked { Sums::Ignored } else { Sums::Compared },
+        checksums: if unchecked { ChecksumMode::Ignore } else { ChecksumMode::Verify },
         config: config.clone(),
         replicas: replicas.clone(),
         inbox: inbox.clone(),
@@ -204,18 +209,23 @@ fn receiving(
 }
 
 /// Starts every task on its thread.
-fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut Vec<host::Task>)) {
+fn spawn_tasks(
+    host: &Host,
+    config: &Config,
+    mut driver: Driver,
+    spawn_extra: impl FnOnce(&mut Vec<host::Task>),
+) {
     let raft_thread = host.thread(config.raft_thread.0);
     let wal_thread = host.thread(config.wal_thread.0);
     let apply_thread = host.thread(config.apply_thread.0);
     let snapshot_thread = host.thread(config.snapshot_thread.0);
-    let kept = (config.wal_sync == WalSync::Kept).then(|| driver.layout.segments());
-    let patience = config.election_timeout.max;
-    let acks = if config.ack_waits_flush { Acks::Synced } else { Acks::Written };
+    let kept_segments = (config.wal_sync == WalSync::Kept).then(|| driver.layout.segments());
+    let timeout = config.election_timeout.max;
+    let acks = if config.ack_waits_flush { AckMode::Synced } else { AckMode::Written };
     let shared = config.group_commit;
-    let cycle = Cycle { interval: config.flush_interval, acks, shared };
+    let cycle = SyncPolicy { interval: config.flush_interval, acks, group_commit: shared };
     let writer =
-        Writer::new(host, &wal_thread, (cycle, patience), kept, &driver.wal, &driver.inbox);
+        Writer::new(host, &wal_thread, (cycle, timeout), kept_segments, &driver.wal, &driver.inbox);
     driver.writer = Some(wal_thread.spawn("raft_wal", writer.run()));
     let written = Arc::new(Notify::new());
     let applier = Applier {
@@ -223,25 +233,25 @@ fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut 
         plants: driver.plants,
         thread: apply_thread.clone(),
         replicas: driver.replicas.clone(),
-        rhythm: rhythm(host, config),
+        schedule: snapshot_schedule(host, config),
         jobs: driver.apply.clone(),
-        take: driver.take.clone(),
+        snapshot_jobs: driver.snapshot_jobs.clone(),
         inbox: driver.inbox.clone(),
-        awaited: driver.awaited.clone(),
-        written: (!config.apply_during_snapshot).then(|| written.clone()),
+        readers_waiting: driver.readers_waiting.clone(),
+        snapshot_written: (!config.apply_during_snapshot).then(|| written.clone()),
     };
     driver.applier = Some(apply_thread.spawn("raft_apply", applier.run()));
-    let taker = Taker {
+    let taker = Snapshotter {
         host: host.clone(),
         plants: driver.plants,
         thread: snapshot_thread.clone(),
         whole: config.snapshot_form == SnapshotForm::Whole,
         incremental: config.snapshot_kind == SnapshotKind::Incremental,
         chained: driver.chained,
-        collects: config.collect_after_snapshot,
+        gc_after_snapshot: config.collect_after_snapshot,
         written,
         replicas: driver.replicas.clone(),
-        jobs: driver.take.clone(),
+        jobs: driver.snapshot_jobs.clone(),
         inbox: driver.inbox.clone(),
     };
     driver.tasks.push(snapshot_thread.spawn("raft_snapshot", taker.run()));
@@ -255,7 +265,7 @@ fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut 
         stopping.stopping().await;
         let _ = inbox.push(Input::Stop);
     }));
-    more(&mut driver.tasks);
+    spawn_extra(&mut driver.tasks);
     drop(raft_thread.spawn("raft_loop", driver.run()));
 }
 
@@ -265,10 +275,10 @@ fn ticks(host: &Host, config: &Config) -> Ticks {
     let now = host.now();
     let phase = host.rng("tick_phase", 0).below(tick_ns);
     let origin = now - std::time::Duration::from_nanos(phase);
-    Ticks { origin, tick_ns, done: 0, wake_at: now }
+    Ticks { origin, tick_ns, elapsed: 0, wake_at: now }
 }
 
-async fn replicas(
+async fn restore_replicas(
     host: &Host,
     config: &Config,
     plants: Plants,
@@ -277,23 +287,24 @@ async fn replicas(
 ) -> io::Result<BTreeMap<u32, SharedReplica>> {
     let mut out = BTreeMap::new();
     for (&group, log) in logs {
-        let mark = log.snapshot_mark();
+        let position = log.snapshot_position();
         let mut machine = machines(group);
         let mut links = Vec::new();
-        if mark.index > 0 {
-            let whole = read(host, group, mark).await?;
+        if position.index > 0 {
+            let snapshot = read(host, group, position).await?;
             let bytes =
-                if config.restore_form == SnapshotForm::Whole { whole.bytes() } else { BUFFER };
-            let _piece = restoring(host, (group, mark.index), bytes)?;
-            links.clone_from(&whole.links);
-            whole.restore(&mut *machine)?;
+                if config.restore_form == SnapshotForm::Whole { snapshot.bytes() } else { BUFFER };
+            let _memory = reserve_restore_memory(host, (group, position.index), bytes)?;
+            links.clone_from(&snapshot.files);
+            snapshot.restore(&mut *machine)?;
             if let Some(settling) = machine.settle() {
                 settling.await?;
             }
         }
-        let mark = if plants.applied_forgotten { log.start() } else { mark };
-        let next = rhythm(host, config).after(mark.index);
-        let replica = Replica { links, ..Replica::new(machine, mark, log.conf().clone(), next) };
+        let position = if plants.applied_forgotten { log.start() } else { position };
+        let next = snapshot_schedule(host, config).next_after(position.index);
+        let replica =
+            Replica { links, ..Replica::new(machine, position, log.conf().clone(), next) };
         out.insert(group, Arc::new(Mutex::new(replica)));
     }
     Ok(out)
@@ -301,7 +312,7 @@ async fn replicas(
 
 /// Returns whether snapshots may depend on earlier ones: either incremental snapshots are
 /// configured, or there is one on disk.
-fn chained(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
+fn uses_snapshot_chains(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
     let several = |replica: &SharedReplica| replica.lock().links.len() > 1;
     config.snapshot_kind == SnapshotKind::Incremental || replicas.values().any(several)
 }
@@ -313,10 +324,10 @@ async fn remove_orphans(host: &Host, replicas: &BTreeMap<u32, SharedReplica>) ->
         let links = replica.lock().links.clone();
         links.into_iter().map(|link| path(*group, link.index)).collect::<Vec<_>>()
     };
-    let marked: BTreeSet<String> = replicas.iter().flat_map(names).collect();
+    let referenced: BTreeSet<String> = replicas.iter().flat_map(names).collect();
     let disk = host.disk();
     for name in disk.list("snap/").await? {
-        if !marked.contains(&name) {
+        if !referenced.contains(&name) {
             disk.remove(&name).await?;
         }
     }
@@ -335,7 +346,7 @@ fn raft_groups(
     let (min, max) = config.election_ticks();
     let mut groups = Vec::new();
     for (id, mut log) in logs {
-        let snapshot_index = log.snapshot_mark().index;
+        let snapshot_index = log.snapshot_position().index;
         // raft-rs relies on the application for the applied index. etcd stored that index with its
         // data only from 3.0 on, and applied entries twice before that (CockroachDB issue 3843 is
         // another example). Here the log starts slightly before the snapshot, so the injected bug
@@ -356,17 +367,17 @@ fn raft_groups(
             heartbeat_tick: config.ticks(config.heartbeat()) as usize,
             applied,
             max_size_per_msg: config.max_append.0,
-            max_inflight_msgs: inflight(config, plants),
+            max_inflight_msgs: max_inflight_msgs(config, plants),
             check_quorum: config.check_quorum,
             pre_vote: config.pre_vote,
             read_only_option: ReadOnlyOption::Safe,
-            max_uncommitted_size: UNCOMMITTED_BYTES,
+            max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             skip_bcast_commit: config.commit_notice == CommitNotice::WithNext,
             ..raft::Config::default()
         };
         let raw = RawNode::new(&raft_config, log, &logger).map_err(|e| invalid(e.to_string()))?;
         let mut group = Group::new(id, raw, config, plants, now);
-        group.redraw(host);
+        group.resample_election_timeout(host);
         let raft = &group.raw.raft;
         let last_term = raft.raft_log.last_term();
         let term = raft.term;
@@ -383,7 +394,7 @@ fn raft_groups(
             snapshot_index,
         });
         let conf = group.raw.raft.prs().conf().to_conf_state();
-        group.follow(host, Membership::new(snapshot_index, &conf));
+        group.set_membership(host, Membership::new(snapshot_index, &conf));
         groups.push(group);
     }
     Ok(groups)
@@ -391,7 +402,7 @@ fn raft_groups(
 
 /// Returns the maximum number of in-flight append messages per follower. It is effectively
 /// unlimited with the injected bug `window_ignored`.
-fn inflight(config: &Config, plants: Plants) -> usize {
+fn max_inflight_msgs(config: &Config, plants: Plants) -> usize {
     match plants.window_ignored {
         true => 1 << 14,
         false => (config.max_inflight.0 / config.max_append.0).max(1) as usize,
@@ -415,15 +426,21 @@ fn peers(
             me: members.me,
             peer: m.id,
             cluster: cluster_hash(members, config.voters),
-            dial_timeout: config.dial_timeout,
+            connect_timeout: config.dial_timeout,
             link_timeout: config.link_timeout(),
-            pause_max: config.election_timeout.min / 2,
+            max_backoff: config.election_timeout.min / 2,
             rpc_timeout: request.then(|| config.rpc_timeout()),
             frame_bytes,
             queue_bytes: if plants.window_ignored { u64::MAX } else { config.max_inflight.0 * 2 },
             inbox: inbox.clone(),
         };
-        Peer { id: m.id, link: Link::new(&config), config, outbox: Vec::new(), stated: 0 }
+        Peer {
+            id: m.id,
+            link: Link::new(&config),
+            config,
+            outbox: Vec::new(),
+            reported_queue_bytes: 0,
+        }
     };
     others.map(peer).collect()
 }

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::Entry;
 
 /// The length of the body CRC that precedes the application's context.
-pub(crate) const ENVELOPE: usize = 4;
+pub(crate) const CRC_PREFIX_LEN: usize = 4;
 
 /// The hash of an empty log.
 pub const GENESIS: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -40,18 +40,18 @@ pub(crate) fn chain_entry(before: u64, entry: &Entry) -> u64 {
 /// Returns the body CRC stored in the entry. Raft's internal entries have no context and an empty
 /// body, so theirs is 0.
 pub(crate) fn body_crc(entry: &Entry) -> u32 {
-    match entry.context.get(..ENVELOPE) {
+    match entry.context.get(..CRC_PREFIX_LEN) {
         Some(crc) => u32::from_le_bytes([crc[0], crc[1], crc[2], crc[3]]),
         None => 0,
     }
 }
 
 /// Returns `context` prefixed with the body's CRC, as it is stored in an entry.
-pub(crate) fn seal(context: &[u8], body_crc: u32) -> Bytes {
-    let mut sealed = BytesMut::with_capacity(ENVELOPE + context.len());
-    sealed.put_u32_le(body_crc);
-    sealed.put_slice(context);
-    sealed.freeze()
+pub(crate) fn prefix_crc(context: &[u8], body_crc: u32) -> Bytes {
+    let mut prefixed = BytesMut::with_capacity(CRC_PREFIX_LEN + context.len());
+    prefixed.put_u32_le(body_crc);
+    prefixed.put_slice(context);
+    prefixed.freeze()
 }
 
 #[cfg(test)]
@@ -82,10 +82,10 @@ mod tests {
 
     #[test]
     fn prefixed_context_carries_the_body_crc() {
-        let context = seal(b"ctx", crc32fast::hash(b"body"));
+        let context = prefix_crc(b"ctx", crc32fast::hash(b"body"));
         let entry = Entry { context, ..Entry::default() };
         assert_eq!(body_crc(&entry), crc32fast::hash(b"body"));
-        assert_eq!(&entry.context[ENVELOPE..], b"ctx");
+        assert_eq!(&entry.context[CRC_PREFIX_LEN..], b"ctx");
         assert_eq!(body_crc(&Entry::default()), crc32fast::hash(b""));
     }
 }

@@ -68,7 +68,7 @@ host::settings! {
         /// durable.
         vote_request: VoteRequest = "durable";
         /// Whether a member that starts with an empty disk votes immediately (`at_once`). With
-        /// `caught_up`, until a leader has brought it up to date, it does not vote for a candidate
+        /// `last_caught_up`, until a leader has brought it up to date, it does not vote for a candidate
         /// with a non-empty log and does not campaign with a partial log.
         empty_votes: EmptyVotes = "at_once";
         /// When a follower responds to heartbeats. With `in_order` it waits for earlier writes to
@@ -263,13 +263,13 @@ impl Config {
     pub(crate) fn link_timeout(&self) -> Duration {
         match self.link_timeout {
             Duration::ZERO => (self.election_timeout.max * 2).max(Duration::from_secs(1)),
-            own => own,
+            configured => configured,
         }
     }
 
     /// Returns how long the disk may make no progress (`disk_patience`), with 0 resolved to the
     /// default.
-    pub(crate) fn disk_patience(&self) -> Duration {
+    pub(crate) fn disk_stall_timeout(&self) -> Duration {
         match self.disk_patience.is_zero() {
             true => self.election_timeout.max + self.flush_interval,
             false => self.disk_patience,

@@ -23,17 +23,17 @@ use host::{Host, Mono, Task, Thread};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
-use crate::apply::{ApplyJob, Reply, SharedReplica};
+use crate::apply::{ApplyJob, ProposalReply, SharedReplica};
 use crate::config::Config;
 use crate::event::RaftEvent;
 use crate::group::{ChangeReply, Group, ReadReply, TransferReply, proposal};
-use crate::log::{Mark, Place};
+use crate::log::{LogPosition, WalLocation};
 use crate::mailbox::Mailbox;
 use crate::members::Target;
 use crate::plants::Plants;
-use crate::snapshot::stream::Outgoing;
-use crate::snapshot::take::{TakeJob, Taken};
-use crate::transport::accept::Accept;
+use crate::snapshot::stream::SnapshotSender;
+use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
+use crate::transport::accept::Acceptor;
 use crate::transport::codec::Envelope;
 use crate::transport::link::{Link, LinkConfig};
 use crate::wal::layout::{Job, Layout};
@@ -41,7 +41,7 @@ use crate::{ProposeError, Shared};
 pub(crate) use ticks::Ticks;
 
 /// `QueueGrew` is emitted again after a peer's send queue has grown by this many bytes.
-const QUEUE_STEP: u64 = 256_000;
+const QUEUE_REPORT_STEP: u64 = 256_000;
 
 /// An input to the consensus loop.
 pub(crate) enum Input {
@@ -50,7 +50,7 @@ pub(crate) enum Input {
         group: u32,
         context: Bytes,
         data: Bytes,
-        reply: Reply,
+        reply: ProposalReply,
     },
     Read {
         group: u32,
@@ -75,7 +75,7 @@ pub(crate) enum Input {
         group: u32,
         index: u64,
     },
-    SnapshotTaken(Taken),
+    SnapshotTaken(CompletedSnapshot),
     SnapshotFailed {
         group: u32,
     },
@@ -88,16 +88,16 @@ pub(crate) enum Input {
     Unreachable(u64),
     Failed(io::Error),
     /// The WAL has been waiting for free disk space for a long time.
-    NoRoom,
+    DiskFull,
     Stop,
 }
 
 /// The work to finish when a WAL batch completes.
-pub(crate) enum Completes {
+pub(crate) enum Completion {
     /// A Ready, whose messages can then be sent.
-    Ready { number: u64, messages: Vec<Message>, ack: Option<Ack>, installed: Option<Mark> },
+    Ready { number: u64, messages: Vec<Message>, ack: Option<Ack>, installed: Option<LogPosition> },
     /// The WAL record of a snapshot that this node took.
-    Mark(Taken),
+    SnapshotRecord(CompletedSnapshot),
 }
 
 /// The append acknowledgement with the highest index among a Ready's messages.
@@ -106,14 +106,14 @@ pub(crate) struct Ack {
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) to: u64,
-    pub(crate) place: Place,
+    pub(crate) location: WalLocation,
 }
 
-pub(crate) struct Outstanding {
+pub(crate) struct PendingWrite {
     pub(crate) seq: u64,
     pub(crate) since: Mono,
     pub(crate) group: usize,
-    pub(crate) completes: Completes,
+    pub(crate) completion: Completion,
 }
 
 /// The outgoing link to one peer, and the messages for it from this iteration.
@@ -123,7 +123,7 @@ pub(crate) struct Peer {
     pub(crate) config: LinkConfig,
     pub(crate) outbox: Vec<Envelope>,
     /// The largest queue size reported in a `QueueGrew` event.
-    pub(crate) stated: u64,
+    pub(crate) reported_queue_bytes: u64,
 }
 
 /// The state of the consensus loop.
@@ -140,15 +140,15 @@ pub(crate) struct Driver {
     pub(crate) is_dirty: Vec<bool>,
     pub(crate) peers: Vec<Peer>,
     /// The ids of all hosts, including this one.
-    pub(crate) known: Vec<u64>,
+    pub(crate) host_ids: Vec<u64>,
     pub(crate) layout: Layout,
-    pub(crate) outstanding: VecDeque<Outstanding>,
+    pub(crate) pending_writes: VecDeque<PendingWrite>,
     pub(crate) wal: Mailbox<Job>,
     pub(crate) apply: Mailbox<ApplyJob>,
     pub(crate) apply_jobs: Vec<ApplyJob>,
     /// Signals to the apply task that a read is waiting for it.
-    pub(crate) awaited: Arc<AtomicBool>,
-    pub(crate) take: Mailbox<TakeJob>,
+    pub(crate) readers_waiting: Arc<AtomicBool>,
+    pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     /// Whether snapshots may depend on earlier ones (incremental snapshots).
     pub(crate) chained: bool,
@@ -156,9 +156,9 @@ pub(crate) struct Driver {
     /// The time of this iteration, read after its inputs were dequeued.
     pub(crate) now: Mono,
     /// Set during a graceful shutdown: the deadline after which the loop stops draining.
-    pub(crate) stop_by: Option<Mono>,
+    pub(crate) shutdown_deadline: Option<Mono>,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) accept: Arc<Accept>,
+    pub(crate) accept: Arc<Acceptor>,
     /// The WAL writer task, joined when the loop exits.
     pub(crate) writer: Option<Task>,
     /// The apply task, joined on a graceful shutdown.
@@ -174,202 +174,206 @@ impl Driver {
         let mut alarm = self.host.clock().alarm();
         let inbox = self.inbox.clone();
         let outcome = loop {
-            alarm.set(self.ticks.wake_at.min(self.stop_by.unwrap_or(Mono::NEVER)));
+            alarm.set(self.ticks.wake_at.min(self.shutdown_deadline.unwrap_or(Mono::NEVER)));
             std::future::poll_fn(|cx| {
                 let arrived = inbox.poll_take(cx, &mut inputs).is_ready();
-                let rang = !arrived && alarm.poll_ring(cx).is_ready();
-                if arrived || rang { Poll::Ready(()) } else { Poll::Pending }
+                let expired = !arrived && alarm.poll_ring(cx).is_ready();
+                if arrived || expired { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
-            if let Some(error) = self.wake(&mut inputs) {
+            if let Some(error) = self.step(&mut inputs) {
                 break Err(error);
             }
             if self.is_drained() {
                 break Ok(());
             }
         };
-        self.end(outcome).await;
+        self.shut_down(outcome).await;
     }
 
     /// Runs one iteration: delivers ticks, handles inputs and processes the results. Returns the
     /// fatal error, if any.
-    fn wake(&mut self, inputs: &mut Vec<Input>) -> Option<io::Error> {
+    fn step(&mut self, inputs: &mut Vec<Input>) -> Option<io::Error> {
         // Every decision in this iteration uses this timestamp, never a later one.
         self.now = self.host.now();
         self.catch_up(self.now);
-        let failed = self.inputs(self.now, inputs);
-        self.watch_disk();
-        self.turn();
+        let failed = self.handle_inputs(self.now, inputs);
+        self.check_disk_stall();
+        self.process_groups();
         failed
     }
 
     /// Gives up leadership of the groups that this node's stalled disk is blocking.
-    fn watch_disk(&mut self) {
-        for at in 0..self.groups.len() {
-            if self.groups[at].watch_disk(&self.host, self.now) {
-                self.touch(at);
+    fn check_disk_stall(&mut self) {
+        for idx in 0..self.groups.len() {
+            if self.groups[idx].check_disk_stall(&self.host, self.now) {
+                self.mark_dirty(idx);
             }
         }
     }
 
-    pub(crate) fn touch(&mut self, at: usize) {
-        if !std::mem::replace(&mut self.is_dirty[at], true) {
-            self.dirty.push(at);
+    pub(crate) fn mark_dirty(&mut self, idx: usize) {
+        if !std::mem::replace(&mut self.is_dirty[idx], true) {
+            self.dirty.push(idx);
         }
     }
 
-    fn at(&self, group: u32) -> Option<usize> {
+    fn group_index(&self, group: u32) -> Option<usize> {
         self.groups.binary_search_by_key(&group, |g| g.id).ok()
     }
 
     /// Handles the queued inputs. Returns the fatal error, if any.
-    fn inputs(&mut self, now: Mono, inputs: &mut Vec<Input>) -> Option<io::Error> {
+    fn handle_inputs(&mut self, now: Mono, inputs: &mut Vec<Input>) -> Option<io::Error> {
         let mut failed = None;
         for input in inputs.drain(..) {
             match input {
                 Input::Message(Envelope { group, message }) => {
-                    if let Some(at) = self.at(group) {
+                    if let Some(idx) = self.group_index(group) {
                         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-                        self.groups[at].step(&self.host, now, message);
-                        if is_snapshot && !self.groups[at].has_snapshot() {
-                            self.replicas[&group].lock().piece = None;
+                        self.groups[idx].step(&self.host, now, message);
+                        if is_snapshot && !self.groups[idx].has_snapshot() {
+                            self.replicas[&group].lock().restore_memory = None;
                         }
-                        self.touch(at);
+                        self.mark_dirty(idx);
                     }
                 }
                 Input::Propose { group, context, data, reply } => {
-                    if let Some(at) = self.at(group) {
-                        if self.stop_by.is_some() && self.groups[at].is_leader() {
-                            reply.give(Err(ProposeError::Dropped));
+                    if let Some(idx) = self.group_index(group) {
+                        if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
+                            reply.respond(Err(ProposeError::Dropped));
                             continue;
                         }
-                        self.groups[at].proposals.push((proposal(context, data), reply));
-                        self.touch(at);
+                        self.groups[idx].proposals.push((proposal(context, data), reply));
+                        self.mark_dirty(idx);
                     }
                 }
                 Input::Read { group, reply } => {
-                    if let Some(at) = self.at(group) {
-                        self.groups[at].add_reader(now, reply);
-                        self.touch(at);
+                    if let Some(idx) = self.group_index(group) {
+                        self.groups[idx].add_reader(now, reply);
+                        self.mark_dirty(idx);
                     }
                 }
                 Input::Transfer { group, to, reply } => {
-                    if let Some(at) = self.at(group) {
-                        self.groups[at].hand_over(&self.host, to, reply);
-                        self.touch(at);
+                    if let Some(idx) = self.group_index(group) {
+                        self.groups[idx].transfer_leadership(&self.host, to, reply);
+                        self.mark_dirty(idx);
                     }
                 }
-                Input::Change { group, target, reply } => self.change(now, group, target, reply),
+                Input::Change { group, target, reply } => {
+                    self.on_change_request(now, group, target, reply)
+                }
                 Input::Persisted(seq) => self.persisted(seq),
                 Input::Written(seq) => self.written(seq),
-                Input::Applied { group, index } => self.applied(group, index),
+                Input::Applied { group, index } => self.on_applied(group, index),
                 Input::SnapshotTaken(taken) => self.snapshot_taken(taken),
                 Input::SnapshotFailed { group } => {
-                    self.replicas[&group].lock().try_again(self.config.snapshot_every);
+                    self.replicas[&group]
+                        .lock()
+                        .schedule_snapshot_retry(self.config.snapshot_every);
                 }
                 Input::SnapshotSent { group, to, index, ok } => {
-                    self.snapshot_sent(group, to, index, ok);
+                    self.on_snapshot_sent(group, to, index, ok);
                 }
-                Input::Unreachable(peer) => self.unreachable(peer),
+                Input::Unreachable(peer) => self.report_unreachable(peer),
                 Input::Failed(error) => failed = Some(error),
                 // Pending requests cannot be applied on this node while the disk is full.
-                Input::NoRoom => self.groups.iter_mut().for_each(Group::lets_go),
+                Input::DiskFull => self.groups.iter_mut().for_each(Group::fail_pending),
                 Input::Stop => self.begin_stop(now),
             }
         }
         failed
     }
 
-    fn applied(&mut self, group: u32, index: u64) {
-        let Some(at) = self.at(group) else { return };
-        let group = &mut self.groups[at];
+    fn on_applied(&mut self, group: u32, index: u64) {
+        let Some(idx) = self.group_index(group) else { return };
+        let group = &mut self.groups[idx];
         group.applied = group.applied.max(index);
         group.advance_applied(index);
         group.release_reads();
-        self.touch(at);
+        self.mark_dirty(idx);
     }
 
-    fn change(&mut self, now: Mono, group: u32, target: Target, reply: ChangeReply) {
-        let Some(at) = self.at(group) else { return };
-        if self.stop_by.is_some() && self.groups[at].is_leader() {
-            return reply.give(Err(ProposeError::Dropped));
+    fn on_change_request(&mut self, now: Mono, group: u32, target: Target, reply: ChangeReply) {
+        let Some(idx) = self.group_index(group) else { return };
+        if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
+            return reply.respond(Err(ProposeError::Dropped));
         }
-        self.groups[at].change(&self.host, now, (target, &self.known), reply);
-        self.touch(at);
+        self.groups[idx].change_membership(&self.host, now, (target, &self.host_ids), reply);
+        self.mark_dirty(idx);
     }
 
-    fn unreachable(&mut self, peer: u64) {
-        for at in 0..self.groups.len() {
-            self.groups[at].raw.report_unreachable(peer);
-            self.touch(at);
+    fn report_unreachable(&mut self, peer: u64) {
+        for idx in 0..self.groups.len() {
+            self.groups[idx].raw.report_unreachable(peer);
+            self.mark_dirty(idx);
         }
     }
 
-    fn snapshot_sent(&mut self, group: u32, to: u64, index: u64, ok: bool) {
-        let Some(at) = self.at(group) else { return };
+    fn on_snapshot_sent(&mut self, group: u32, to: u64, index: u64, ok: bool) {
+        let Some(idx) = self.group_index(group) else { return };
         self.host.emit(RaftEvent::SnapshotSent { group, to, index, ok });
         let status = if ok { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         // raft-rs pauses replication to a follower until the snapshot's status is reported. etcd's
         // documentation of `ReportSnapshot` warns against forgetting this call.
         if !self.plants.snapshot_never_reported {
-            self.groups[at].raw.report_snapshot(to, status);
+            self.groups[idx].raw.report_snapshot(to, status);
         }
-        self.touch(at);
+        self.mark_dirty(idx);
     }
 
     /// Processes all dirty groups, then passes the output to the transport, the WAL and the apply
     /// task.
-    fn turn(&mut self) {
-        while let Some(at) = self.dirty.pop() {
-            self.is_dirty[at] = false;
-            self.groups[at].propose(&self.host);
-            self.groups[at].pursue(&self.host, self.now);
-            self.groups[at].read(&self.host, self.now);
-            self.groups[at].state_waiters(&self.host);
-            self.ready(at);
+    fn process_groups(&mut self) {
+        while let Some(idx) = self.dirty.pop() {
+            self.is_dirty[idx] = false;
+            self.groups[idx].propose(&self.host);
+            self.groups[idx].advance_change(&self.host, self.now);
+            self.groups[idx].process_reads(&self.host, self.now);
+            self.groups[idx].report_waiters(&self.host);
+            self.process_ready(idx);
         }
-        for at in 0..self.peers.len() {
-            let peer = &mut self.peers[at];
+        for idx in 0..self.peers.len() {
+            let peer = &mut self.peers[idx];
             if peer.outbox.is_empty() {
                 continue;
             }
             let id = peer.id;
-            let taken = peer.link.offer(&mut peer.outbox);
-            if taken.queued > peer.stated + QUEUE_STEP {
-                peer.stated = taken.queued;
-                self.host.emit(RaftEvent::QueueGrew { group: 0, to: id, bytes: taken.queued });
+            let offered = peer.link.offer(&mut peer.outbox);
+            if offered.queued > peer.reported_queue_bytes + QUEUE_REPORT_STEP {
+                peer.reported_queue_bytes = offered.queued;
+                self.host.emit(RaftEvent::QueueGrew { group: 0, to: id, bytes: offered.queued });
             }
-            if !taken.whole {
-                self.unreachable(id);
+            if !offered.all_accepted {
+                self.report_unreachable(id);
             }
         }
         // `report_unreachable` creates no new work. It only reduces how much Raft sends ahead.
-        self.dirty.drain(..).for_each(|at| self.is_dirty[at] = false);
+        self.dirty.drain(..).for_each(|idx| self.is_dirty[idx] = false);
         self.wal.push_all(&mut self.layout.jobs);
         // Store the flag before the inbox is polled again, so that no report from the apply task is
         // missed.
-        let awaited = self.groups.iter().any(Group::has_readers);
-        self.awaited.store(awaited, Ordering::SeqCst);
+        let readers_waiting = self.groups.iter().any(Group::has_readers);
+        self.readers_waiting.store(readers_waiting, Ordering::SeqCst);
         self.apply.push_all(&mut self.apply_jobs);
-        self.plan_wake();
+        self.schedule_wakeup();
     }
 
     /// Queues a message, which goes to the transport at the end of this iteration.
-    pub(crate) fn post(&mut self, at: usize, message: Message) {
-        for more in self.groups[at].asks_learners(&message) {
-            self.send(at, more);
+    pub(crate) fn queue_message(&mut self, idx: usize, message: Message) {
+        for copy in self.groups[idx].vote_requests_for_learners(&message) {
+            self.send(idx, copy);
         }
-        self.send(at, message);
+        self.send(idx, message);
     }
 
-    fn send(&mut self, at: usize, mut message: Message) {
-        let group = &mut self.groups[at];
-        if group.repeats_too_soon(&message, self.now) {
+    fn send(&mut self, idx: usize, mut message: Message) {
+        let group = &mut self.groups[idx];
+        if group.is_premature_resend(&message, self.now) {
             return;
         }
-        group.note_leaving(&self.host, self.me, &message);
-        group.stamp(&self.host, self.now, &mut message);
-        group.overstates(&mut message);
+        group.report_outgoing(&self.host, self.me, &message);
+        group.stamp_heartbeat(&self.host, self.now, &mut message);
+        group.overstate_heartbeat_commit(&mut message);
         let Some(peer) = self.peers.iter_mut().find(|p| p.id == message.to) else { return };
         let group = group.id;
         if message.get_msg_type() != MessageType::MsgSnapshot {
@@ -380,13 +384,13 @@ impl Driver {
             peer.outbox.push(Envelope { group, message });
             return;
         }
-        let outgoing = Outgoing {
+        let outgoing = SnapshotSender {
             host: self.host.clone(),
             addr: peer.config.addr.clone(),
             me: self.me,
             cluster: peer.config.cluster,
-            dial_timeout: self.config.dial_timeout,
-            stall: self.config.snapshot_stall,
+            connect_timeout: self.config.dial_timeout,
+            stall_timeout: self.config.snapshot_stall,
             chained: self.chained,
             group,
             message,

@@ -14,30 +14,30 @@ pub fn wal_file(segment: u64) -> String {
 }
 
 /// Formats a bitset of member ids as a list of host names.
-fn names(bits: u64) -> String {
+fn format_ids(bits: u64) -> String {
     let ids = (1..=64_u64).filter(|id| bits >> (id - 1) & 1 == 1);
     ids.map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a group's membership for the timeline.
-fn members(voters: u64, outgoing: u64, learners: u64) -> String {
-    let mut text = names(voters);
+fn format_membership(voters: u64, outgoing: u64, learners: u64) -> String {
+    let mut text = format_ids(voters);
     if outgoing > 0 {
-        text += &format!(", joint with {}", names(outgoing));
+        text += &format!(", joint with {}", format_ids(outgoing));
     }
     if learners > 0 {
-        text += &format!("; learners {}", names(learners));
+        text += &format!("; learners {}", format_ids(learners));
     }
     text
 }
 
 /// Formats a follower's role, with its leader if known.
-fn follows(leader: u64) -> String {
+fn format_follower(leader: u64) -> String {
     if leader == 0 { "follower".into() } else { format!("follows n{leader}") }
 }
 
 /// Returns the suffix that explains why a snapshot failed.
-fn for_want(why: u64) -> &'static str {
+fn failure_suffix(why: u64) -> &'static str {
     match why {
         1 => " (out of memory)",
         2 => " (disk full)",
@@ -143,7 +143,7 @@ events! {
         term: u64,
         /// The leader's id, or 0 if unknown.
         leader: u64,
-    } => Story, "{}, term {term}{}", follows(*leader), if *leader == 0 { ", no leader" } else { "" };
+    } => Story, "{}, term {term}{}", format_follower(*leader), if *leader == 0 { ", no leader" } else { "" };
     /// The node sent a vote. A candidate's vote for itself is emitted when it sends its first vote
     /// request, because the vote counts from then on.
     VoteGranted = "vote_granted" {
@@ -216,7 +216,7 @@ events! {
         /// The learners, including voters that are being demoted to learners.
         learners: u64,
     } => if *index == 0 { Detail } else { Story },
-        "members since index {index}: {}", members(*voters, *outgoing, *learners);
+        "members since index {index}: {}", format_membership(*voters, *outgoing, *learners);
     /// Entries were applied to the state machine.
     Applied = "applied" {
         /// First index.
@@ -251,7 +251,7 @@ events! {
     SnapshotFailed = "snapshot_failed" {
         /// The cause: 1 = out of memory, 2 = disk full, 0 = other.
         why: u64,
-    } => Story, "snapshot failed{}", for_want(*why);
+    } => Story, "snapshot failed{}", failure_suffix(*why);
     /// There was not enough memory to restore a snapshot in one piece.
     RestoreFailed = "restore_failed" {
         /// The snapshot's index.

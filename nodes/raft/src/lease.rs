@@ -44,9 +44,9 @@ use crate::rope::Numbers;
 
 /// The last byte of a context that ends in a stamp. raft-rs's own contexts are 8-byte numbers or
 /// empty.
-const MARK: u8 = b'L';
+const STAMP_TAG: u8 = b'L';
 /// Bytes that a stamp adds to a context.
-const STAMP: usize = 17;
+const STAMP_LEN: usize = 17;
 
 /// The lease data that a heartbeat carries and its response echoes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,21 +59,21 @@ pub(crate) struct Stamp {
 
 impl Stamp {
     /// Returns raft-rs's heartbeat `context` with this stamp appended.
-    pub(crate) fn seal(self, context: &[u8]) -> Bytes {
-        let mut out = BytesMut::with_capacity(context.len() + STAMP);
+    pub(crate) fn append_to(self, context: &[u8]) -> Bytes {
+        let mut out = BytesMut::with_capacity(context.len() + STAMP_LEN);
         out.put_slice(context);
         out.put_u64_le(self.sent.0);
         out.put_u64_le(self.promise_ns);
-        out.put_u8(MARK);
+        out.put_u8(STAMP_TAG);
         out.freeze()
     }
 
     /// Removes and returns the stamp in `context`, leaving raft-rs's own data.
     pub(crate) fn take(context: &mut Bytes) -> Option<Stamp> {
-        if context.len() % 8 != 1 || context.last() != Some(&MARK) {
+        if context.len() % 8 != 1 || context.last() != Some(&STAMP_TAG) {
             return None;
         }
-        let stamp = context.split_off(context.len().checked_sub(STAMP)?);
+        let stamp = context.split_off(context.len().checked_sub(STAMP_LEN)?);
         let mut n = Numbers(&stamp);
         Some(Stamp { sent: Mono(n.u64()?), promise_ns: n.u64()? })
     }
@@ -83,27 +83,30 @@ impl Stamp {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
     /// How long the voter ignores vote requests.
-    silence: Duration,
+    ignore_requests_for: Duration,
     /// The minimum time before the voter votes for any node, including itself.
-    pub(crate) least: Duration,
+    pub(crate) min_duration: Duration,
 }
 
 impl Promise {
     /// Creates the promise of a node whose minimum election timeout is `election_ticks` ticks.
     pub(crate) fn new(tick: Duration, election_ticks: u64) -> Promise {
         let ticks = |n: u64| Duration::from_nanos(nanos(tick).saturating_mul(n));
-        Promise { silence: ticks(election_ticks), least: ticks(election_ticks.saturating_sub(1)) }
+        Promise {
+            ignore_requests_for: ticks(election_ticks),
+            min_duration: ticks(election_ticks.saturating_sub(1)),
+        }
     }
 
     /// Returns whether the promise is still in effect. `last_contact` is the time of the last
     /// message from a leader, or of boot.
-    pub(crate) fn binds(&self, heard: Mono, now: Mono) -> bool {
-        now.since(heard) < self.silence
+    pub(crate) fn is_active(&self, last_contact: Mono, now: Mono) -> bool {
+        now.since(last_contact) < self.ignore_requests_for
     }
 
     /// Returns whether this promise is at least as long as the stamp requires.
     pub(crate) fn covers(&self, stamp: Stamp) -> bool {
-        stamp.promise_ns <= nanos(self.least)
+        stamp.promise_ns <= nanos(self.min_duration)
     }
 }
 
@@ -114,61 +117,61 @@ pub(crate) struct Lease {
     /// The other voters, each with the latest stamp that it echoed in this term.
     peers: Vec<(u64, Mono)>,
     /// The voters, and the outgoing voters of a joint configuration.
-    halves: [Vec<u64>; 2],
+    voter_sets: [Vec<u64>; 2],
     promise_ns: u64,
     /// The lease duration: the promise length minus the maximum clock drift over that time.
-    span: Duration,
-    given_up: bool,
+    duration: Duration,
+    released: bool,
     until: Mono,
 }
 
 impl Lease {
     /// Creates an inactive lease for a node that is not the leader yet.
     pub(crate) fn new(me: u64, promise: Promise, drift: Ratio) -> Lease {
-        let promise_ns = nanos(promise.least);
-        let lost = u128::from(promise_ns) * u128::from(drift.0);
+        let promise_ns = nanos(promise.min_duration);
+        let max_drift = u128::from(promise_ns) * u128::from(drift.0);
         // Round the drift up, so that the lease duration is rounded down.
-        let lost = u64::try_from(lost.div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        let max_drift = u64::try_from(max_drift.div_ceil(1_000_000)).unwrap_or(u64::MAX);
         Lease {
             me,
             peers: Vec::new(),
-            halves: [Vec::new(), Vec::new()],
+            voter_sets: [Vec::new(), Vec::new()],
             promise_ns,
-            span: Duration::from_nanos(promise_ns.saturating_sub(lost)),
-            given_up: true,
+            duration: Duration::from_nanos(promise_ns.saturating_sub(max_drift)),
+            released: true,
             until: Mono(0),
         }
     }
 
     /// Sets the voters and, for a joint configuration, the outgoing voters. Returns true if this
     /// shortens the lease, because voters that have not promised could elect another leader.
-    pub(crate) fn follows(&mut self, voters: &[u64], outgoing: &[u64]) -> bool {
-        let known =
+    pub(crate) fn set_voters(&mut self, voters: &[u64], outgoing: &[u64]) -> bool {
+        let last_stamp =
             |id: u64| self.peers.iter().find(|(peer, _)| *peer == id).map_or(Mono(0), |p| p.1);
         let others = voters.iter().chain(outgoing.iter().filter(|id| !voters.contains(id)));
         let others = others.copied().filter(|id| *id != self.me);
-        self.peers = others.map(|id| (id, known(id))).collect();
-        self.halves = [voters.to_vec(), outgoing.to_vec()];
-        let warranted = match self.quorum() {
+        self.peers = others.map(|id| (id, last_stamp(id))).collect();
+        self.voter_sets = [voters.to_vec(), outgoing.to_vec()];
+        let safe_until = match self.quorum_stamp() {
             Mono::NEVER => self.until,
             Mono(0) => Mono(0),
-            quorum => quorum + self.span,
+            quorum => quorum + self.duration,
         };
-        let ends_early = warranted < self.until;
-        self.until = self.until.min(warranted);
+        let ends_early = safe_until < self.until;
+        self.until = self.until.min(safe_until);
         ends_early
     }
 
     /// Resets the lease for a new term of leadership. Stamps from earlier terms do not count.
     pub(crate) fn begin(&mut self) {
         self.peers.iter_mut().for_each(|(_, stamp)| *stamp = Mono(0));
-        (self.given_up, self.until) = (false, Mono(0));
+        (self.released, self.until) = (false, Mono(0));
     }
 
     /// Releases the lease for the rest of the term. Returns true if it was still valid.
-    pub(crate) fn give_up(&mut self, now: Mono) -> bool {
-        let held = self.holds(now);
-        (self.given_up, self.until) = (true, Mono(0));
+    pub(crate) fn release(&mut self, now: Mono) -> bool {
+        let held = self.is_valid(now);
+        (self.released, self.until) = (true, Mono(0));
         held
     }
 
@@ -178,7 +181,7 @@ impl Lease {
     }
 
     /// Records a stamp of this term that a voter echoed, and extends the lease if possible.
-    pub(crate) fn returned(&mut self, from: u64, stamp: Mono, now: Mono) {
+    pub(crate) fn record_stamp(&mut self, from: u64, stamp: Mono, now: Mono) {
         // A stamp from the future cannot have been sent by this leader.
         let Some(peer) = self.peers.iter_mut().find(|(id, _)| *id == from && stamp <= now) else {
             return;
@@ -187,24 +190,24 @@ impl Lease {
             return;
         }
         peer.1 = stamp;
-        let quorum = self.quorum();
-        if quorum > Mono(0) && !self.given_up {
-            self.until = self.until.max(quorum + self.span);
+        let quorum = self.quorum_stamp();
+        if quorum > Mono(0) && !self.released {
+            self.until = self.until.max(quorum + self.duration);
         }
     }
 
     /// Returns the latest stamp that a majority of each voter set has reached, or `Mono::NEVER` if
     /// the leader alone is a majority.
-    fn quorum(&self) -> Mono {
-        let [voters, outgoing] = &self.halves;
+    fn quorum_stamp(&self) -> Mono {
+        let [voters, outgoing] = &self.voter_sets;
         if outgoing.is_empty() {
-            self.half(voters)
+            self.majority_stamp(voters)
         } else {
-            self.half(voters).min(self.half(outgoing))
+            self.majority_stamp(voters).min(self.majority_stamp(outgoing))
         }
     }
 
-    fn half(&self, voters: &[u64]) -> Mono {
+    fn majority_stamp(&self, voters: &[u64]) -> Mono {
         let needed = voters.len() / 2 + 1 - usize::from(voters.contains(&self.me));
         if needed == 0 {
             return Mono::NEVER;
@@ -215,9 +218,9 @@ impl Lease {
     }
 
     /// Renews an expired lease if the leader alone is a majority.
-    pub(crate) fn extend_alone(&mut self, now: Mono) {
-        if !self.given_up && now >= self.until && self.quorum() == Mono::NEVER {
-            self.until = now + self.span;
+    pub(crate) fn renew_if_sole_voter(&mut self, now: Mono) {
+        if !self.released && now >= self.until && self.quorum_stamp() == Mono::NEVER {
+            self.until = now + self.duration;
         }
     }
 
@@ -227,7 +230,7 @@ impl Lease {
     }
 
     /// Returns whether the lease is valid at `now`.
-    pub(crate) fn holds(&self, now: Mono) -> bool {
+    pub(crate) fn is_valid(&self, now: Mono) -> bool {
         now < self.until
     }
 }

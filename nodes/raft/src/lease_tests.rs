@@ -9,7 +9,7 @@ const TICK: Duration = Duration::from_millis(10);
 fn lease(voters: u64, drift_ppm: u32) -> Lease {
     let voters: Vec<u64> = (1..=voters).collect();
     let mut lease = Lease::new(1, Promise::new(TICK, 15), Ratio(drift_ppm));
-    lease.follows(&voters, &[]);
+    lease.set_voters(&voters, &[]);
     lease.begin();
     lease
 }
@@ -21,18 +21,18 @@ fn ms(n: u64) -> Mono {
 #[test]
 fn lease_starts_at_the_stamp_that_a_quorum_echoed() {
     let mut lease = lease(5, 10_000);
-    lease.returned(2, ms(100), ms(101));
-    assert!(!lease.holds(ms(101)), "two of five are not a majority");
-    lease.returned(3, ms(50), ms(102));
+    lease.record_stamp(2, ms(100), ms(101));
+    assert!(!lease.is_valid(ms(101)), "two of five are not a majority");
+    lease.record_stamp(3, ms(50), ms(102));
     // The promise is 15 ticks minus one (140 ms), less 1% for drift.
     assert_eq!(lease.until(), Mono(50_000_000 + 138_600_000));
-    lease.returned(4, ms(90), ms(103));
+    lease.record_stamp(4, ms(90), ms(103));
     assert_eq!(lease.until(), Mono(90_000_000 + 138_600_000));
-    lease.returned(5, ms(95), ms(103));
-    lease.returned(5, ms(95), ms(104));
+    lease.record_stamp(5, ms(95), ms(103));
+    lease.record_stamp(5, ms(95), ms(104));
     assert_eq!(lease.until(), Mono(95_000_000 + 138_600_000));
-    lease.returned(4, ms(200), ms(199));
-    lease.returned(9, ms(150), ms(199));
+    lease.record_stamp(4, ms(200), ms(199));
+    lease.record_stamp(9, ms(150), ms(199));
     assert_eq!(
         lease.until(),
         Mono(95_000_000 + 138_600_000),
@@ -43,99 +43,99 @@ fn lease_starts_at_the_stamp_that_a_quorum_echoed() {
 #[test]
 fn even_clusters_need_more_than_half() {
     let mut lease = lease(4, 0);
-    lease.returned(2, ms(100), ms(101));
-    assert!(!lease.holds(ms(101)));
-    lease.returned(3, ms(60), ms(101));
+    lease.record_stamp(2, ms(100), ms(101));
+    assert!(!lease.is_valid(ms(101)));
+    lease.record_stamp(3, ms(60), ms(101));
     assert_eq!(lease.until(), ms(200));
 }
 
 #[test]
 fn released_lease_is_reacquired_only_in_a_new_term() {
     let mut lease = lease(3, 0);
-    lease.returned(2, ms(100), ms(101));
-    assert!(lease.holds(ms(239)) && !lease.holds(ms(240)));
-    assert!(lease.give_up(ms(150)) && !lease.give_up(ms(150)));
-    lease.returned(2, ms(200), ms(201));
-    assert!(!lease.holds(ms(201)));
+    lease.record_stamp(2, ms(100), ms(101));
+    assert!(lease.is_valid(ms(239)) && !lease.is_valid(ms(240)));
+    assert!(lease.release(ms(150)) && !lease.release(ms(150)));
+    lease.record_stamp(2, ms(200), ms(201));
+    assert!(!lease.is_valid(ms(201)));
     lease.begin();
-    assert!(!lease.holds(ms(201)), "stamps from the previous term do not count");
-    lease.returned(3, ms(210), ms(211));
-    assert!(lease.holds(ms(211)));
+    assert!(!lease.is_valid(ms(201)), "stamps from the previous term do not count");
+    lease.record_stamp(3, ms(210), ms(211));
+    assert!(lease.is_valid(ms(211)));
 }
 
 #[test]
 fn sole_voter_needs_no_stamps() {
     let mut lease = lease(1, 0);
-    assert!(!lease.holds(ms(5)));
-    lease.extend_alone(ms(5));
+    assert!(!lease.is_valid(ms(5)));
+    lease.renew_if_sole_voter(ms(5));
     assert_eq!(lease.until(), ms(145));
-    lease.extend_alone(ms(100));
+    lease.renew_if_sole_voter(ms(100));
     assert_eq!(lease.until(), ms(145), "the lease is not renewed before it expires");
     let mut three = super::tests::lease(3, 0);
-    three.extend_alone(ms(5));
-    assert!(!three.holds(ms(5)));
+    three.renew_if_sole_voter(ms(5));
+    assert!(!three.is_valid(ms(5)));
 }
 
 #[test]
 fn joint_configuration_needs_a_majority_of_both_halves() {
     let mut lease = lease(3, 0);
-    lease.returned(2, ms(100), ms(101));
+    lease.record_stamp(2, ms(100), ms(101));
     assert_eq!(lease.until(), ms(240));
     // 4 and 5 have not promised anything, and are a majority of the new voters 1, 4 and 5.
-    assert!(lease.follows(&[1, 4, 5], &[1, 2, 3]), "the lease ends early");
-    assert!(!lease.holds(ms(102)));
-    lease.returned(4, ms(110), ms(111));
+    assert!(lease.set_voters(&[1, 4, 5], &[1, 2, 3]), "the lease ends early");
+    assert!(!lease.is_valid(ms(102)));
+    lease.record_stamp(4, ms(110), ms(111));
     assert_eq!(lease.until(), ms(240), "old voter 2 promised from 100 ms");
-    lease.returned(2, ms(120), ms(121));
+    lease.record_stamp(2, ms(120), ms(121));
     assert_eq!(lease.until(), ms(250), "new voter 4 promised from 110 ms");
-    assert!(!lease.follows(&[1, 4, 5], &[]));
+    assert!(!lease.set_voters(&[1, 4, 5], &[]));
     assert_eq!(lease.until(), ms(250));
-    lease.returned(2, ms(130), ms(131));
-    lease.returned(5, ms(130), ms(131));
+    lease.record_stamp(2, ms(130), ms(131));
+    lease.record_stamp(5, ms(130), ms(131));
     assert_eq!(lease.until(), ms(270));
 }
 
 #[test]
 fn added_voter_starts_without_a_promise() {
     let mut lease = lease(3, 0);
-    lease.returned(2, ms(100), ms(101));
+    lease.record_stamp(2, ms(100), ms(101));
     assert!(
-        lease.follows(&[1, 2, 3, 4], &[]),
+        lease.set_voters(&[1, 2, 3, 4], &[]),
         "the leader and one voter are not a majority of four"
     );
-    lease.returned(4, ms(90), ms(102));
+    lease.record_stamp(4, ms(90), ms(102));
     assert_eq!(lease.until(), ms(230));
     // A promise made before a member was removed does not count after it is added again.
-    assert!(!lease.follows(&[1, 2], &[]));
-    assert!(lease.follows(&[1, 2, 3, 4], &[]));
-    assert!(!lease.holds(ms(103)));
+    assert!(!lease.set_voters(&[1, 2], &[]));
+    assert!(lease.set_voters(&[1, 2, 3, 4], &[]));
+    assert!(!lease.is_valid(ms(103)));
 }
 
 #[test]
 fn former_sole_voter_needs_stamps_from_new_voters() {
     let mut lease = lease(1, 0);
-    lease.extend_alone(ms(5));
-    assert!(lease.follows(&[1, 2], &[1]));
-    lease.extend_alone(ms(6));
-    assert!(!lease.holds(ms(6)));
-    lease.returned(2, ms(7), ms(8));
+    lease.renew_if_sole_voter(ms(5));
+    assert!(lease.set_voters(&[1, 2], &[1]));
+    lease.renew_if_sole_voter(ms(6));
+    assert!(!lease.is_valid(ms(6)));
+    lease.record_stamp(2, ms(7), ms(8));
     assert_eq!(lease.until(), ms(147));
 }
 
 #[test]
 fn voter_with_a_shorter_promise_does_not_count() {
-    let asks = lease(3, 0).stamp(ms(1));
-    assert!(Promise::new(TICK, 15).covers(asks) && Promise::new(TICK, 16).covers(asks));
-    assert!(!Promise::new(TICK, 14).covers(asks));
+    let stamp = lease(3, 0).stamp(ms(1));
+    assert!(Promise::new(TICK, 15).covers(stamp) && Promise::new(TICK, 16).covers(stamp));
+    assert!(!Promise::new(TICK, 14).covers(stamp));
 }
 
 /// The latencies of a heartbeat to one voter and of its response, in real nanoseconds. `None` if it
 /// was lost.
-type Trip = Option<(u64, u64)>;
+type RoundTrip = Option<(u64, u64)>;
 
 /// Generates mostly fast round trips, because only then does a lease expire close to the end of a
 /// promise.
-fn trip() -> impl Strategy<Value = Trip> {
+fn trip() -> impl Strategy<Value = RoundTrip> {
     let quick = (0u64..2_000_000, 0u64..20_000_000);
     let slow = (0u64..400_000_000, 0u64..400_000_000);
     prop_oneof![2 => quick.prop_map(Some), 1 => slow.prop_map(Some), 1 => Just(None)]
@@ -148,7 +148,7 @@ proptest! {
     ) {
         let context: Vec<u8> = numbers.iter().flat_map(|n| n.to_le_bytes()).collect();
         let stamp = Stamp { sent: Mono(sent), promise_ns };
-        let mut sealed = stamp.seal(&context);
+        let mut sealed = stamp.append_to(&context);
         prop_assert_eq!(Stamp::take(&mut sealed), Some(stamp));
         prop_assert_eq!(&sealed[..], &context[..]);
         prop_assert_eq!(Stamp::take(&mut sealed), None);
@@ -171,11 +171,11 @@ proptest! {
         beats in prop::collection::vec(prop::collection::vec(trip(), 8), 1..12),
     ) {
         // Each clock reads real time multiplied by (1 + its fraction of the drift).
-        let rate = |who: u64| {
+        let rate = |node: u64| {
             1_000_000_000_000u128
-                + u128::from(drift_ppm) * u128::from(rates[who as usize - 1])
+                + u128::from(drift_ppm) * u128::from(rates[node as usize - 1])
         };
-        let clock = |who: u64, t: u64| (u128::from(t) * rate(who) / 1_000_000_000_000) as u64;
+        let clock = |node: u64, t: u64| (u128::from(t) * rate(node) / 1_000_000_000_000) as u64;
         let mut lease = lease(voters, drift_ppm);
         let mut heard: Vec<Vec<u64>> = vec![Vec::new(); 9];
         let mut returns = Vec::new();
@@ -194,8 +194,8 @@ proptest! {
             heard[*voter as usize].push(*at);
         }
         for (back, voter, sent, _) in returns {
-            lease.returned(voter, Mono(clock(1, sent)), Mono(clock(1, back)));
-            if !lease.holds(Mono(clock(1, back))) {
+            lease.record_stamp(voter, Mono(clock(1, sent)), Mono(clock(1, back)));
+            if !lease.is_valid(Mono(clock(1, back))) {
                 continue;
             }
             // The last real time at which the leader considers the lease valid.
@@ -204,7 +204,7 @@ proptest! {
             while clock(1, end) >= until {
                 end -= 1;
             }
-            let least = nanos(promise.least);
+            let least = nanos(promise.min_duration);
             let may_vote = (2..=voters).filter(|v| {
                 let last = heard[*v as usize].iter().filter(|at| **at <= end).max();
                 last.is_none_or(|at| clock(*v, end) - clock(*v, *at) >= least)

@@ -10,7 +10,6 @@
 //!
 //! Not supported: follower reads.
 
-mod answer;
 mod apply;
 mod boot;
 mod chain;
@@ -26,6 +25,7 @@ pub mod members;
 mod plants;
 pub mod prior;
 mod ready;
+mod responder;
 pub mod rope;
 mod snapshot;
 mod transport;
@@ -48,15 +48,15 @@ pub use format::foreign;
 pub use plants::PLANTS;
 pub use snapshot::file::Image;
 
-use answer::Answer;
 use driver::Input;
 use mailbox::Mailbox;
 use members::{Changed, Membership, Target};
+use responder::Responder;
 
 /// The maximum size of a proposal's body, in bytes.
 pub const MAX_BODY: usize = transport::codec::MAX_BODY;
 /// The maximum size of a proposal's context, in bytes.
-pub const MAX_CONTEXT: usize = wal::codec::MAX_CONTEXT - chain::ENVELOPE;
+pub const MAX_CONTEXT: usize = wal::codec::MAX_CONTEXT - chain::CRC_PREFIX_LEN;
 
 /// The result of a proposal that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,28 +118,28 @@ impl Shared {
         Shared { inbox, groups, leaders, members, outcome, ended: Notify::new() }
     }
 
-    pub(crate) fn set_members(&self, at: usize, membership: &Membership) {
-        self.members.lock()[at] = membership.clone();
+    pub(crate) fn set_members(&self, idx: usize, membership: &Membership) {
+        self.members.lock()[idx] = membership.clone();
     }
 
-    pub(crate) fn set_leader(&self, at: usize, leader: u64) {
-        self.leaders[at].store(leader, Ordering::Relaxed);
+    pub(crate) fn set_leader(&self, idx: usize, leader: u64) {
+        self.leaders[idx].store(leader, Ordering::Relaxed);
     }
 
     pub(crate) fn finish(&self, outcome: io::Result<()>) {
-        let kept = outcome.map_err(|e| (e.kind(), e.to_string()));
-        *self.outcome.lock() = Some(kept);
+        let cloneable = outcome.map_err(|e| (e.kind(), e.to_string()));
+        *self.outcome.lock() = Some(cloneable);
         self.ended.notify_waiters();
     }
 }
 
 /// Returns a callback and a future that resolves to the callback's argument.
-fn told<T: Send + 'static>() -> (
+fn callback_and_future<T: Send + 'static>() -> (
     impl FnOnce(Result<T, ProposeError>) + Send + 'static,
     impl Future<Output = Result<T, ProposeError>> + Send,
 ) {
     let (reply, outcome) = oneshot::channel();
-    let reply = move |said| drop(reply.send(said));
+    let reply = move |result| drop(reply.send(result));
     (reply, async move { outcome.await.unwrap_or(Err(ProposeError::Stopped)) })
 }
 
@@ -164,21 +164,21 @@ impl Raft {
         context: &[u8],
         data: Bytes,
     ) -> impl Future<Output = Result<Applied, ProposeError>> + Send + use<> {
-        let (reply, outcome) = told();
+        let (reply, outcome) = callback_and_future();
         let data_crc = host::crc::of(&data);
         self.propose_with(group, context, data, data_crc, reply);
         outcome
     }
 
     /// Queues a request for `group`, or fails it with `Dropped` if there is no such group.
-    fn ask<T>(
+    fn submit<T>(
         &self,
         group: u32,
         reply: impl FnOnce(Result<T, ProposeError>) + Send + 'static,
-        input: impl FnOnce(Answer<T>) -> Input,
+        input: impl FnOnce(Responder<T>) -> Input,
     ) {
         match self.shared.groups.binary_search(&group) {
-            Ok(_) => drop(self.shared.inbox.push(input(Answer::new(reply)))),
+            Ok(_) => drop(self.shared.inbox.push(input(Responder::new(reply)))),
             Err(_) => reply(Err(ProposeError::Dropped)),
         }
     }
@@ -198,8 +198,8 @@ impl Raft {
         if context.len() > MAX_CONTEXT || data.len() > MAX_BODY {
             return reply(Err(ProposeError::Dropped));
         }
-        let context = chain::seal(context, data_crc);
-        self.ask(group, reply, |reply| Input::Propose { group, context, data, reply });
+        let context = chain::prefix_crc(context, data_crc);
+        self.submit(group, reply, |reply| Input::Propose { group, context, data, reply });
     }
 
     /// Waits until this node's state machine has applied every write that any node acknowledged
@@ -209,7 +209,7 @@ impl Raft {
         &self,
         group: u32,
     ) -> impl Future<Output = Result<(), ProposeError>> + Send + use<> {
-        let (reply, outcome) = told();
+        let (reply, outcome) = callback_and_future();
         self.read_with(group, reply);
         outcome
     }
@@ -220,7 +220,7 @@ impl Raft {
         group: u32,
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
-        self.ask(group, reply, |reply| Input::Read { group, reply });
+        self.submit(group, reply, |reply| Input::Read { group, reply });
     }
 
     /// Transfers leadership of the group to member `to`. Completes when this node learns of another
@@ -235,7 +235,7 @@ impl Raft {
         group: u32,
         to: u64,
     ) -> impl Future<Output = Result<(), ProposeError>> + Send + use<> {
-        let (reply, outcome) = told();
+        let (reply, outcome) = callback_and_future();
         self.transfer_with(group, to, reply);
         outcome
     }
@@ -247,7 +247,7 @@ impl Raft {
         to: u64,
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
-        self.ask(group, reply, |reply| Input::Transfer { group, to, reply });
+        self.submit(group, reply, |reply| Input::Transfer { group, to, reply });
     }
 
     /// Changes the group's membership to `target`. Completes when the change has taken effect or
@@ -258,7 +258,7 @@ impl Raft {
         group: u32,
         target: Target,
     ) -> impl Future<Output = Result<Changed, ProposeError>> + Send + use<> {
-        let (reply, outcome) = told();
+        let (reply, outcome) = callback_and_future();
         self.change_with(group, target, reply);
         outcome
     }
@@ -270,13 +270,13 @@ impl Raft {
         target: Target,
         reply: impl FnOnce(Result<Changed, ProposeError>) + Send + 'static,
     ) {
-        self.ask(group, reply, |reply| Input::Change { group, target, reply });
+        self.submit(group, reply, |reply| Input::Change { group, target, reply });
     }
 
     /// Returns the group's membership as known to this node. It is empty if there is no such group.
     pub fn membership(&self, group: u32) -> Membership {
         match self.shared.groups.binary_search(&group) {
-            Ok(at) => self.shared.members.lock()[at].clone(),
+            Ok(idx) => self.shared.members.lock()[idx].clone(),
             Err(_) => Membership::default(),
         }
     }
@@ -284,7 +284,7 @@ impl Raft {
     /// Returns the group's leader as known to this node, or 0 if unknown.
     pub fn leader(&self, group: u32) -> u64 {
         match self.shared.groups.binary_search(&group) {
-            Ok(at) => self.shared.leaders[at].load(Ordering::Relaxed),
+            Ok(idx) => self.shared.leaders[idx].load(Ordering::Relaxed),
             Err(_) => 0,
         }
     }

@@ -15,7 +15,7 @@ use crate::members::is_change;
 
 /// Where an entry ends in the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(crate) struct Place {
+pub(crate) struct WalLocation {
     pub(crate) segment: u64,
     pub(crate) end: u64,
 }
@@ -25,77 +25,77 @@ pub(crate) struct Place {
 pub(crate) struct Slot {
     pub(crate) entry: Entry,
     pub(crate) chain: u64,
-    pub(crate) place: Place,
+    pub(crate) location: WalLocation,
 }
 
 /// A log index with the term and chain hash that identify the log up to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct LogPosition {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) chain: u64,
 }
 
-impl Mark {
-    pub(crate) const START: Mark = Mark { index: 0, term: 0, chain: GENESIS };
+impl LogPosition {
+    pub(crate) const START: LogPosition = LogPosition { index: 0, term: 0, chain: GENESIS };
 }
 
 /// One group's log.
 pub(crate) struct LogStore {
     /// The position just before the first entry in memory.
-    before: Mark,
+    before: LogPosition,
     slots: VecDeque<Slot>,
-    hard: HardState,
+    hard_state: HardState,
     /// The membership as of the newest snapshot.
     conf: ConfState,
     /// Set when raft-rs requested a snapshot for a member that the newest snapshot does not
     /// include.
-    wanted: AtomicBool,
+    snapshot_requested: AtomicBool,
     /// The newest snapshot; index 0 if there is none.
-    snapshot: Mark,
+    snapshot: LogPosition,
     /// The newest snapshot whose WAL record is durable. A restart would recover this one.
-    durable: Mark,
+    durable: LogPosition,
 }
 
 impl LogStore {
     pub(crate) fn new(conf: ConfState) -> LogStore {
         LogStore {
-            before: Mark::START,
+            before: LogPosition::START,
             slots: VecDeque::new(),
-            hard: HardState::default(),
+            hard_state: HardState::default(),
             conf,
-            wanted: AtomicBool::new(false),
-            snapshot: Mark::START,
-            durable: Mark::START,
+            snapshot_requested: AtomicBool::new(false),
+            snapshot: LogPosition::START,
+            durable: LogPosition::START,
         }
     }
 
-    pub(crate) fn hard(&self) -> &HardState {
-        &self.hard
+    pub(crate) fn hard_state(&self) -> &HardState {
+        &self.hard_state
     }
 
-    pub(crate) fn set_hard(&mut self, hard: HardState) {
-        assert!(hard.term >= self.hard.term, "the term must not decrease");
-        self.hard = hard;
+    pub(crate) fn set_hard_state(&mut self, hard: HardState) {
+        assert!(hard.term >= self.hard_state.term, "the term must not decrease");
+        self.hard_state = hard;
     }
 
     pub(crate) fn conf(&self) -> &ConfState {
         &self.conf
     }
 
-    pub(crate) fn snapshot_mark(&self) -> Mark {
+    pub(crate) fn snapshot_position(&self) -> LogPosition {
         self.snapshot
     }
 
     /// Returns the newest snapshot that a restart would recover. The log up to it can be removed.
-    pub(crate) fn durable_mark(&self) -> Mark {
+    pub(crate) fn durable_snapshot(&self) -> LogPosition {
         self.durable
     }
 
     /// Records that this snapshot's WAL record is durable.
-    pub(crate) fn mark_durable(&mut self, mark: Mark) {
-        if mark.index > self.durable.index {
-            self.durable = mark;
+    pub(crate) fn set_durable_snapshot(&mut self, position: LogPosition) {
+        if position.index > self.durable.index {
+            self.durable = position;
         }
     }
 
@@ -114,21 +114,21 @@ impl LogStore {
 
     /// Returns the position at `index`, if that is an entry in memory, the index just before them,
     /// or the snapshot's index.
-    pub(crate) fn mark(&self, index: u64) -> Option<Mark> {
+    pub(crate) fn position_at(&self, index: u64) -> Option<LogPosition> {
         if index == self.before.index {
             return Some(self.before);
         }
         if index == self.snapshot.index {
             return Some(self.snapshot);
         }
-        self.slot(index).map(|s| Mark { index, term: s.entry.term, chain: s.chain })
+        self.slot(index).map(|s| LogPosition { index, term: s.entry.term, chain: s.chain })
     }
 
     /// Returns where the entry at `index` ends in the WAL, if its term is at most `term` and no
     /// snapshot covers it.
-    pub(crate) fn place(&self, index: u64, term: u64) -> Option<Place> {
+    pub(crate) fn wal_location(&self, index: u64, term: u64) -> Option<WalLocation> {
         let slot = self.slot(index)?;
-        (slot.entry.term <= term && index > self.snapshot.index).then_some(slot.place)
+        (slot.entry.term <= term && index > self.snapshot.index).then_some(slot.location)
     }
 
     /// Appends an entry, discarding any entries at or after its index. Returns its chain hash.
@@ -139,55 +139,55 @@ impl LogStore {
         self.slots.truncate((index - self.first()) as usize);
         let before = self.slots.back().map_or(self.before.chain, |s| s.chain);
         let chain = chain_entry(before, &entry);
-        self.slots.push_back(Slot { entry, chain, place: Place::default() });
+        self.slots.push_back(Slot { entry, chain, location: WalLocation::default() });
         chain
     }
 
     /// Records where the entry at `index` ends in the WAL.
-    pub(crate) fn set_place(&mut self, index: u64, place: Place) {
+    pub(crate) fn set_wal_location(&mut self, index: u64, location: WalLocation) {
         let offset = (index - self.first()) as usize;
-        self.slots[offset].place = place;
+        self.slots[offset].location = location;
     }
 
     /// Replaces the whole log with a peer's snapshot, whose WAL record is not durable yet.
-    pub(crate) fn install(&mut self, mark: Mark, conf: ConfState) {
+    pub(crate) fn install(&mut self, position: LogPosition, conf: ConfState) {
         assert!(
-            mark.index > self.snapshot.index,
+            position.index > self.snapshot.index,
             "an installed snapshot must be newer than the current one"
         );
         self.slots.clear();
-        self.before = mark;
-        self.snapshot = mark;
+        self.before = position;
+        self.snapshot = position;
         self.conf = conf;
-        self.hard.commit = self.hard.commit.max(mark.index);
+        self.hard_state.commit = self.hard_state.commit.max(position.index);
     }
 
     /// Records a durable snapshot that this node took, and drops all but the last `keep` entries
     /// that it covers.
-    pub(crate) fn snapshotted(&mut self, mark: Mark, conf: ConfState, keep: u64) {
-        assert!(mark.index >= self.snapshot.index && mark.index <= self.last());
-        (self.snapshot, self.conf) = (mark, conf);
-        self.forget_to(mark.index.saturating_sub(keep));
+    pub(crate) fn record_snapshot(&mut self, position: LogPosition, conf: ConfState, keep: u64) {
+        assert!(position.index >= self.snapshot.index && position.index <= self.last());
+        (self.snapshot, self.conf) = (position, conf);
+        self.compact_to(position.index.saturating_sub(keep));
     }
 
     /// Returns whether a new snapshot was requested since the last call.
-    pub(crate) fn wants_snapshot(&self) -> bool {
-        self.wanted.swap(false, Ordering::Relaxed)
+    pub(crate) fn take_snapshot_request(&self) -> bool {
+        self.snapshot_requested.swap(false, Ordering::Relaxed)
     }
 
     /// Drops entries up to and including `index`.
-    pub(crate) fn forget_to(&mut self, index: u64) {
+    pub(crate) fn compact_to(&mut self, index: u64) {
         while self.before.index < index {
             let Some(slot) = self.slots.pop_front() else { break };
             self.before =
-                Mark { index: slot.entry.index, term: slot.entry.term, chain: slot.chain };
+                LogPosition { index: slot.entry.index, term: slot.entry.term, chain: slot.chain };
         }
     }
 
     /// Empties the log during recovery, so that the next entry directly follows `position`.
-    pub(crate) fn restart_after(&mut self, mark: Mark) {
+    pub(crate) fn restart_after(&mut self, position: LogPosition) {
         self.slots.clear();
-        self.before = mark;
+        self.before = position;
     }
 
     /// Stores the entries that recovery has read and verified.
@@ -198,13 +198,13 @@ impl LogStore {
     }
 
     /// Returns the position just before the first entry in memory.
-    pub(crate) fn start(&self) -> Mark {
+    pub(crate) fn start(&self) -> LogPosition {
         self.before
     }
 
     /// Injected bug `log_end_taken_for_committed`: treats the whole log as committed.
     pub(crate) fn commit_all(&mut self) {
-        self.hard.commit = self.last();
+        self.hard_state.commit = self.last();
     }
 
     /// Returns the commit index implied by the membership changes in the log. A leader appends a
@@ -217,15 +217,15 @@ impl LogStore {
     }
 
     /// Records the durable snapshot that recovery found.
-    pub(crate) fn recovered_snapshot(&mut self, mark: Mark, conf: ConfState) {
-        (self.snapshot, self.durable) = (mark, mark);
+    pub(crate) fn set_recovered_snapshot(&mut self, position: LogPosition, conf: ConfState) {
+        (self.snapshot, self.durable) = (position, position);
         self.conf = conf;
     }
 }
 
 impl Storage for LogStore {
     fn initial_state(&self) -> Result<RaftState> {
-        let mut hard_state = self.hard.clone();
+        let mut hard_state = self.hard_state.clone();
         hard_state.commit = hard_state.commit.max(self.snapshot.index);
         Ok(RaftState { hard_state, conf_state: self.conf.clone() })
     }
@@ -258,8 +258,8 @@ impl Storage for LogStore {
     }
 
     fn term(&self, index: u64) -> Result<u64> {
-        match self.mark(index) {
-            Some(mark) => Ok(mark.term),
+        match self.position_at(index) {
+            Some(position) => Ok(position.term),
             None if index < self.first() => Err(Error::Store(StorageError::Compacted)),
             None => Err(Error::Store(StorageError::Unavailable)),
         }
@@ -276,9 +276,9 @@ impl Storage for LogStore {
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         // A node does not install a snapshot whose configuration excludes it.
         let conf = &self.conf;
-        let mut named = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
-        if !named.any(|id| *id == to) {
-            self.wanted.store(true, Ordering::Relaxed);
+        let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
+        if !members.any(|id| *id == to) {
+            self.snapshot_requested.store(true, Ordering::Relaxed);
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
         if self.snapshot.index == 0 || self.snapshot.index < request_index {
@@ -295,21 +295,21 @@ pub(crate) fn entry_size(entry: &Entry) -> u64 {
 
 /// Builds the `Snapshot` for raft-rs. Its data field holds only the chain hash, because the state
 /// is in a file.
-pub(crate) fn snapshot_message(mark: Mark, conf: &ConfState) -> Snapshot {
+pub(crate) fn snapshot_message(position: LogPosition, conf: &ConfState) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let meta = snapshot.mut_metadata();
-    meta.index = mark.index;
-    meta.term = mark.term;
+    meta.index = position.index;
+    meta.term = position.term;
     meta.set_conf_state(conf.clone());
-    snapshot.data = mark.chain.to_le_bytes().to_vec().into();
+    snapshot.data = position.chain.to_le_bytes().to_vec().into();
     snapshot
 }
 
 /// Returns the log position of a `Snapshot` built by `snapshot_message`, or `None` for any other.
-pub(crate) fn snapshot_mark(snapshot: &Snapshot) -> Option<Mark> {
+pub(crate) fn decode_snapshot_position(snapshot: &Snapshot) -> Option<LogPosition> {
     let chain = u64::from_le_bytes(snapshot.data.as_ref().try_into().ok()?);
     let meta = snapshot.get_metadata();
-    (meta.index > 0).then_some(Mark { index: meta.index, term: meta.term, chain })
+    (meta.index > 0).then_some(LogPosition { index: meta.index, term: meta.term, chain })
 }
 
 #[cfg(test)]
@@ -329,10 +329,10 @@ mod tests {
         for i in 1..=5 {
             log.append(entry(i, 1, 1));
         }
-        let before = log.mark(3).unwrap().chain;
+        let before = log.position_at(3).unwrap().chain;
         log.append(entry(3, 2, 1));
         assert_eq!(log.last(), 3);
-        assert_ne!(log.mark(3).unwrap().chain, before);
+        assert_ne!(log.position_at(3).unwrap().chain, before);
         assert!(log.term(4).is_err());
     }
 
@@ -343,27 +343,27 @@ mod tests {
             log.append(entry(i, i, 1));
         }
         let conf = ConfState { voters: vec![1, 2], ..ConfState::default() };
-        log.snapshotted(log.mark(8).unwrap(), conf, 3);
+        log.record_snapshot(log.position_at(8).unwrap(), conf, 3);
         assert_eq!(log.first(), 6);
         assert_eq!(log.term(5).unwrap(), 5);
         assert_eq!(log.term(4), Err(Error::Store(StorageError::Compacted)));
         assert_eq!(log.snapshot(0, 2).unwrap().get_metadata().index, 8);
-        assert_eq!(snapshot_mark(&log.snapshot(0, 2).unwrap()), log.mark(8));
-        assert!(!log.wants_snapshot());
+        assert_eq!(decode_snapshot_position(&log.snapshot(0, 2).unwrap()), log.position_at(8));
+        assert!(!log.take_snapshot_request());
         assert!(log.snapshot(0, 3).is_err(), "the snapshot does not include member 3");
-        assert!(log.wants_snapshot() && !log.wants_snapshot());
+        assert!(log.take_snapshot_request() && !log.take_snapshot_request());
     }
 
     #[test]
     fn installed_snapshot_is_not_durable_until_recorded() {
         let mut log = LogStore::new(ConfState::default());
-        let mark = |index| Mark { index, term: 1, chain: index };
-        log.install(mark(73), ConfState::default());
-        log.mark_durable(mark(51));
-        assert_eq!((log.snapshot_mark().index, log.durable_mark().index), (73, 51));
-        log.mark_durable(mark(73));
-        log.mark_durable(mark(51));
-        assert_eq!(log.durable_mark().index, 73);
+        let position = |index| LogPosition { index, term: 1, chain: index };
+        log.install(position(73), ConfState::default());
+        log.set_durable_snapshot(position(51));
+        assert_eq!((log.snapshot_position().index, log.durable_snapshot().index), (73, 51));
+        log.set_durable_snapshot(position(73));
+        log.set_durable_snapshot(position(51));
+        assert_eq!(log.durable_snapshot().index, 73);
     }
 
     #[test]

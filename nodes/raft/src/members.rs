@@ -19,7 +19,7 @@ use raft::eraftpb::{
     EntryType,
 };
 
-use crate::chain::seal;
+use crate::chain::prefix_crc;
 
 /// The requested membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -146,14 +146,14 @@ impl Membership {
     }
 
     /// Whether this membership equals `target` and is not joint.
-    pub(crate) fn is(&self, target: &Target) -> bool {
+    pub(crate) fn matches_target(&self, target: &Target) -> bool {
         let same = self.voters == target.voters && self.learners == target.learners;
         same && !self.is_joint()
     }
 
     /// Returns the intermediate target in which new voters are learners. Returns `None` if there
     /// are no new voters or `catch_up` is off.
-    pub(crate) fn learning(&self, target: &Target) -> Option<Target> {
+    pub(crate) fn catch_up_target(&self, target: &Target) -> Option<Target> {
         let new: Vec<u64> =
             target.voters.iter().copied().filter(|v| !self.voters.contains(v)).collect();
         if new.is_empty() || !target.catch_up {
@@ -169,7 +169,7 @@ impl Membership {
 
 impl Target {
     /// Validates the target against the known hosts and sorts its lists.
-    pub(crate) fn checked(self, known: impl Fn(u64) -> bool) -> Result<Target, Refusal> {
+    pub(crate) fn validated(self, is_known: impl Fn(u64) -> bool) -> Result<Target, Refusal> {
         let voters = sorted(self.voters);
         let learners = sorted(self.learners);
         if voters.is_empty() {
@@ -179,7 +179,7 @@ impl Target {
         if all.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(Refusal::Twice);
         }
-        if !all.into_iter().all(known) {
+        if !all.into_iter().all(is_known) {
             return Err(Refusal::Stranger);
         }
         Ok(Target { voters, learners, ..self })
@@ -187,8 +187,8 @@ impl Target {
 }
 
 /// Returns the single changes that turn a non-joint configuration into `target`.
-fn steps(now: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
-    let one = |kind, id: u64| {
+fn steps(current: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
+    let single_change = |kind, id: u64| {
         let mut step = ConfChangeSingle::default();
         step.set_change_type(kind);
         step.node_id = id;
@@ -196,30 +196,30 @@ fn steps(now: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
     };
     let voters = &target.voters;
     let learners = &target.learners;
-    let adds = voters.iter().filter(|id| !now.voters.contains(id));
-    let teaches = learners.iter().filter(|id| !now.learners.contains(id));
-    let stays = |id: &&u64| !voters.contains(id) && !learners.contains(id);
-    let removes = now.voters.iter().chain(&now.learners).filter(stays);
-    let adds = adds.map(|id| one(ConfChangeType::AddNode, *id));
-    let teaches = teaches.map(|id| one(ConfChangeType::AddLearnerNode, *id));
-    let removes = removes.map(|id| one(ConfChangeType::RemoveNode, *id));
-    adds.chain(teaches).chain(removes).collect()
+    let adds = voters.iter().filter(|id| !current.voters.contains(id));
+    let learner_adds = learners.iter().filter(|id| !current.learners.contains(id));
+    let is_removed = |id: &&u64| !voters.contains(id) && !learners.contains(id);
+    let removes = current.voters.iter().chain(&current.learners).filter(is_removed);
+    let adds = adds.map(|id| single_change(ConfChangeType::AddNode, *id));
+    let learner_adds = learner_adds.map(|id| single_change(ConfChangeType::AddLearnerNode, *id));
+    let removes = removes.map(|id| single_change(ConfChangeType::RemoveNode, *id));
+    adds.chain(learner_adds).chain(removes).collect()
 }
 
 /// Returns the entry that enters the joint configuration leading to `target`.
-pub(crate) fn enter(now: &Membership, target: &Target) -> Entry {
+pub(crate) fn enter_joint(current: &Membership, target: &Target) -> Entry {
     let mut change = ConfChangeV2::default();
     change.set_transition(ConfChangeTransition::Explicit);
-    change.set_changes(steps(now, target).into());
+    change.set_changes(steps(current, target).into());
     let data: Bytes = change.write_to_bytes().expect("encoding a small message cannot fail").into();
-    let mut entry = leave();
-    entry.context = seal(&[], crc32fast::hash(&data));
+    let mut entry = leave_joint();
+    entry.context = prefix_crc(&[], crc32fast::hash(&data));
     entry.data = data;
     entry
 }
 
 /// The entry that leaves a joint configuration.
-pub(crate) fn leave() -> Entry {
+pub(crate) fn leave_joint() -> Entry {
     let mut entry = Entry::default();
     entry.set_entry_type(EntryType::EntryConfChangeV2);
     entry
@@ -231,7 +231,7 @@ pub(crate) fn is_change(entry: &Entry) -> bool {
 }
 
 /// Decodes the membership change in `entry`; `None` if it holds no valid change.
-pub(crate) fn read(entry: &Entry) -> Option<ConfChangeV2> {
+pub(crate) fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
     if entry.get_entry_type() != EntryType::EntryConfChangeV2 {
         return None;
     }
@@ -257,12 +257,12 @@ mod tests {
         RawNode::new(&config, MemStorage::new_with_conf_state(conf), &logger).unwrap()
     }
 
-    fn now(node: &RawNode<MemStorage>) -> Membership {
+    fn current_membership(node: &RawNode<MemStorage>) -> Membership {
         Membership::new(0, &node.raft.prs().conf().to_conf_state())
     }
 
     fn target(bits: u8, kind: u8) -> Target {
-        let ids = |of: u8| (1..=7).filter(move |id| of >> (id - 1) & 1 == 1).collect();
+        let ids = |mask: u8| (1..=7).filter(move |id| mask >> (id - 1) & 1 == 1).collect();
         let voters = ids(bits & kind);
         let learners = ids(bits & !kind);
         Target { voters, learners, ..Target::default() }
@@ -277,23 +277,23 @@ mod tests {
             let from = target(from.0, from.1);
             let to = target(to.0, to.1);
             prop_assume!(!from.voters.is_empty() && !to.voters.is_empty() && from != to);
-            let to = to.checked(known).unwrap();
+            let to = to.validated(known).unwrap();
             let mut node = node(&from.voters, &from.learners);
-            let change = read(&enter(&now(&node), &to)).expect("a change");
+            let change = decode_change(&enter_joint(&current_membership(&node), &to)).expect("a change");
             node.apply_conf_change(&change).unwrap();
-            let joint = now(&node);
+            let joint = current_membership(&node);
             prop_assert!(joint.is_joint() && joint.outgoing == from.voters);
             prop_assert_eq!(&joint.voters, &to.voters);
-            prop_assert!(!joint.is(&to));
-            node.apply_conf_change(&read(&leave()).expect("a change")).unwrap();
-            prop_assert!(now(&node).is(&to));
+            prop_assert!(!joint.matches_target(&to));
+            node.apply_conf_change(&decode_change(&leave_joint()).expect("a change")).unwrap();
+            prop_assert!(current_membership(&node).matches_target(&to));
         }
 
         #[test]
         fn decoding_garbage_does_not_panic(data in prop::collection::vec(any::<u8>(), 0..60)) {
-            let mut entry = leave();
+            let mut entry = leave_joint();
             entry.data = data.into();
-            let _ = read(&entry);
+            let _ = decode_change(&entry);
         }
     }
 
@@ -302,7 +302,7 @@ mod tests {
         let target = |voters: &[u64], learners: &[u64]| {
             let voters = voters.to_vec();
             let learners = learners.to_vec();
-            Target { voters, learners, catch_up: true, since: None }.checked(|id| id <= 5)
+            Target { voters, learners, catch_up: true, since: None }.validated(|id| id <= 5)
         };
         assert_eq!(target(&[], &[1]).unwrap_err(), Refusal::NoVoter);
         assert_eq!(target(&[1, 2, 1], &[]).unwrap_err(), Refusal::Twice);
@@ -316,7 +316,7 @@ mod tests {
         let now = Membership { voters: vec![1, 2], learners: vec![5], ..Membership::default() };
         let wanted = |voters: &[u64], catch_up| {
             let voters = voters.to_vec();
-            now.learning(&Target { voters, catch_up, ..Target::default() })
+            now.catch_up_target(&Target { voters, catch_up, ..Target::default() })
         };
         let first = wanted(&[2, 4, 5], true).unwrap();
         assert_eq!((first.voters, first.learners), (vec![1, 2], vec![4, 5]));

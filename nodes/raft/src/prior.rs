@@ -13,13 +13,13 @@ use std::io;
 use host::{Disk, File, Host, Members, OpenMode};
 use raft::eraftpb::{Entry, HardState};
 
-use crate::boot::{first_voters, invalid, owner};
+use crate::boot::{initial_voters, invalid, owner};
 use crate::config::Config;
 use crate::event::wal_file;
 use crate::plants::Plants;
-use crate::wal::layout::{Job, Sync};
+use crate::wal::layout::{Job, SyncMode};
 use crate::wal::recover::recover;
-use crate::wal::{BEGUN, WAL};
+use crate::wal::{NEW_SEGMENT_PATH, WAL};
 
 /// The term of every entry and of the hard state.
 const TERM: u64 = 1;
@@ -43,9 +43,10 @@ pub async fn write(
     }
     let salt = host.rng("wal_salt", u64::from(group)).below(1 << 32) as u32;
     let limit = config.wal_segment.0;
-    let fresh = first_voters(config, members)?;
+    let initial_conf = initial_voters(config, members)?;
     let owner = owner(config, members)?;
-    let empty = recover(&disk, limit, &[group], &fresh, (salt, owner), Plants::default()).await?;
+    let empty =
+        recover(&disk, limit, &[group], &initial_conf, (salt, owner), Plants::default()).await?;
     let mut layout = empty.layout;
     let mut logs = empty.logs;
     let log = logs.get_mut(&group).expect("the group was passed to recover");
@@ -55,32 +56,33 @@ pub async fn write(
         layout.entry(group, &entry, chain);
     }
     layout.hard(group, &HardState { term: TERM, ..HardState::default() });
-    layout.close_batch(Sync::Now);
-    let mut begun: Option<(File, u64)> = None;
+    layout.close_batch(SyncMode::Now);
+    let mut new_segment: Option<(File, u64)> = None;
     for job in layout.jobs.drain(..) {
         match job {
             Job::Roll { segment, data } => {
-                finish(&disk, begun.take()).await?;
-                let file = disk.open(BEGUN, OpenMode::Fresh).await?;
+                finish_segment(&disk, new_segment.take()).await?;
+                let file = disk.open(NEW_SEGMENT_PATH, OpenMode::Fresh).await?;
                 file.append(WAL, data).await?;
-                begun = Some((file, segment));
+                new_segment = Some((file, segment));
             }
             Job::Append { data, .. } => {
-                let (file, _) = begun.as_ref().expect("a segment is created before it is written");
+                let (file, _) =
+                    new_segment.as_ref().expect("a segment is created before it is written");
                 file.append(WAL, data).await?;
             }
             Job::Remove { .. } => {}
         }
     }
-    finish(&disk, begun).await?;
+    finish_segment(&disk, new_segment).await?;
     Ok(true)
 }
 
 /// Fsyncs the new segment and renames it to its final name.
-async fn finish(disk: &Disk, begun: Option<(File, u64)>) -> io::Result<()> {
-    let Some((file, segment)) = begun else { return Ok(()) };
+async fn finish_segment(disk: &Disk, new_segment: Option<(File, u64)>) -> io::Result<()> {
+    let Some((file, segment)) = new_segment else { return Ok(()) };
     file.sync(WAL).await?;
-    disk.rename(BEGUN, &wal_file(segment)).await?;
+    disk.rename(NEW_SEGMENT_PATH, &wal_file(segment)).await?;
     disk.sync_dir().await
 }
 
@@ -90,7 +92,7 @@ mod tests {
     use host::settings::Settings;
 
     use super::*;
-    use test_machine::{TestMachine, at_once};
+    use test_machine::{TestMachine, poll_once};
 
     fn members() -> Members {
         Members { me: 1, all: vec![Member::new(1, "n1:7000", "n1:8000")] }
@@ -103,9 +105,9 @@ mod tests {
         config
     }
 
-    fn written(machine: &TestMachine, entries: u64) -> bool {
+    fn write_log(machine: &TestMachine, entries: u64) -> bool {
         let host = machine.host();
-        at_once(write(&host, &config(), &members(), 1, entries))
+        poll_once(write(&host, &config(), &members(), 1, entries))
             .expect("completes without blocking")
             .unwrap()
     }
@@ -114,21 +116,24 @@ mod tests {
     fn log_survives_power_loss_and_is_not_overwritten() {
         for entries in [0, 1, 7, 1000] {
             let machine = TestMachine::new();
-            assert!(written(&machine, entries));
+            assert!(write_log(&machine, entries));
             let machine = machine.after(true);
-            assert!(!written(&machine, entries + 1), "there is a log already");
+            assert!(!write_log(&machine, entries + 1), "there is a log already");
             let host = machine.host();
             let config = config();
             let members = members();
-            let fresh = first_voters(&config, &members).unwrap();
+            let fresh = initial_voters(&config, &members).unwrap();
             let owner = owner(&config, &members).unwrap();
             let disk = host.disk();
             let limit = config.wal_segment.0;
             let found = recover(&disk, limit, &[1], &fresh, (9, owner), Plants::default());
-            let found = at_once(found).expect("completes without blocking").unwrap();
+            let found = poll_once(found).expect("completes without blocking").unwrap();
             let log = &found.logs[&1];
-            assert_eq!((log.last(), log.hard().term, log.hard().commit), (entries, TERM, 0));
-            assert!(found.cut.is_none());
+            assert_eq!(
+                (log.last(), log.hard_state().term, log.hard_state().commit),
+                (entries, TERM, 0)
+            );
+            assert!(found.truncated.is_none());
         }
     }
 }

@@ -10,7 +10,7 @@ pub struct Reader<'a> {
     rope: &'a Chunks,
     part: usize,
     /// Offset within the current part.
-    at: usize,
+    offset: usize,
     left: u64,
     read: u64,
 }
@@ -19,7 +19,7 @@ impl<'a> Reader<'a> {
     /// Creates a reader at the start of `rope`.
     #[inline]
     pub fn new(rope: &'a Chunks) -> Reader<'a> {
-        Reader { rope, part: 0, at: 0, left: rope.len(), read: 0 }
+        Reader { rope, part: 0, offset: 0, left: rope.len(), read: 0 }
     }
 
     /// Bytes not read yet.
@@ -41,8 +41,8 @@ impl<'a> Reader<'a> {
         let Some(part) = self.rope.part(self.part).filter(|_| n > 0) else {
             return Some(Bytes::new());
         };
-        if n <= part.len() - self.at {
-            let out = part.slice(self.at..self.at + n);
+        if n <= part.len() - self.offset {
+            let out = part.slice(self.offset..self.offset + n);
             self.advance(part, n);
             return Some(out);
         }
@@ -57,8 +57,8 @@ impl<'a> Reader<'a> {
         let mut out = Chunks::new();
         while self.left > end {
             let part = self.rope.part(self.part).expect("the remaining length was checked");
-            let step = (self.left - end).min((part.len() - self.at) as u64) as usize;
-            out.push(part.slice(self.at..self.at + step));
+            let step = (self.left - end).min((part.len() - self.offset) as u64) as usize;
+            out.push(part.slice(self.offset..self.offset + step));
             self.advance(part, step);
         }
         Some(out)
@@ -79,10 +79,10 @@ impl<'a> Reader<'a> {
     fn copy_to(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
             let part = self.rope.part(self.part).expect("the remaining length was checked");
-            let step = out.len().min(part.len() - self.at);
-            let (now, later) = out.split_at_mut(step);
-            now.copy_from_slice(&part[self.at..self.at + step]);
-            out = later;
+            let step = out.len().min(part.len() - self.offset);
+            let (head, rest) = out.split_at_mut(step);
+            head.copy_from_slice(&part[self.offset..self.offset + step]);
+            out = rest;
             self.advance(part, step);
         }
     }
@@ -91,10 +91,10 @@ impl<'a> Reader<'a> {
     fn advance(&mut self, part: &Bytes, n: usize) {
         self.left -= n as u64;
         self.read += n as u64;
-        self.at += n;
-        if self.at == part.len() {
+        self.offset += n;
+        if self.offset == part.len() {
             self.part += 1;
-            self.at = 0;
+            self.offset = 0;
         }
     }
 }

@@ -21,7 +21,7 @@ use raft_driver::{Applied, ProposeError, Raft};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
 
-use crate::command::{Act, By, Command};
+use crate::command::{Action, Command, Origin};
 use crate::config::Own;
 use crate::config::{self, Encoding};
 use crate::connection::Outbox;
@@ -29,7 +29,7 @@ use crate::encoding::{Encoded, encode};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
 use crate::plants::Plants;
-use crate::proposal::{GROUP, outcome};
+use crate::proposal::{GROUP, proposal_reply};
 use crate::wire::Reply;
 
 /// A client's write.
@@ -37,15 +37,15 @@ pub(crate) struct Write {
     pub(crate) outbox: Outbox,
     /// The request id, which the reply repeats.
     pub(crate) id: u64,
-    pub(crate) by: By,
-    pub(crate) act: Act,
+    pub(crate) origin: Origin,
+    pub(crate) action: Action,
     pub(crate) key: Bytes,
     pub(crate) value: Bytes,
 }
 
 /// The write path into the Raft log. Clones share its state.
 #[derive(Clone)]
-pub(crate) struct Writes {
+pub(crate) struct Proposer {
     host: Host,
     thread: Thread,
     raft: Raft,
@@ -61,7 +61,7 @@ pub(crate) struct Writes {
 
 /// The limits of the batching loop.
 #[derive(Clone, Copy, Debug)]
-struct Bounds {
+struct BatchLimits {
     count: usize,
     bytes: u64,
     linger: Duration,
@@ -69,38 +69,39 @@ struct Bounds {
     timeout: Duration,
 }
 
-impl Writes {
+impl Proposer {
     /// Creates the write path. If writes are batched, also returns the batching loop, which the
     /// caller must spawn on `thread`.
     pub(crate) fn new(
         host: &Host,
         thread: &Thread,
         raft: &Raft,
-        own: &Own,
+        settings: &Own,
         (table, peers): (&SharedTable, u64),
-    ) -> (Writes, Option<impl Future<Output = ()> + Send + 'static>) {
+    ) -> (Proposer, Option<impl Future<Output = ()> + Send + 'static>) {
         let host = host.clone();
         let thread = thread.clone();
         let raft = raft.clone();
-        let encoding = own.encoding;
+        let encoding = settings.encoding;
         let table = table.clone();
         let acked_early = Plants::of(&host).batch_acked_before_applied;
         let queue = None;
-        let mut writes = Writes { host, thread, raft, encoding, table, acked_early, peers, queue };
-        if own.writes == config::Writes::Direct {
-            return (writes, None);
+        let mut proposer =
+            Proposer { host, thread, raft, encoding, table, acked_early, peers, queue };
+        if settings.writes == config::Writes::Direct {
+            return (proposer, None);
         }
-        let bounds = Bounds {
-            count: own.batch_count as usize,
-            bytes: own.batch_bytes.0,
-            linger: own.batch_linger,
-            in_flight: own.batches_in_flight as usize,
-            timeout: own.replicate_timeout,
+        let limits = BatchLimits {
+            count: settings.batch_count as usize,
+            bytes: settings.batch_bytes.0,
+            linger: settings.batch_linger,
+            in_flight: settings.batches_in_flight as usize,
+            timeout: settings.replicate_timeout,
         };
-        let (queue, waiting) = unbounded_channel();
-        let batching = batching(writes.clone(), bounds, waiting);
-        writes.queue = Some(queue);
-        (writes, Some(batching))
+        let (queue, receiver) = unbounded_channel();
+        let batching = batch_loop(proposer.clone(), limits, receiver);
+        proposer.queue = Some(queue);
+        (proposer, Some(batching))
     }
 
     /// Starts a write; its reply will be pushed into its outbox.
@@ -118,19 +119,19 @@ impl Writes {
         let Write { outbox, id, .. } = &write;
         let outbox = outbox.clone();
         let id = *id;
-        let told = move |reply| outbox.push(id, reply);
+        let on_reply = move |reply| outbox.push(id, reply);
         if self.encoding == Encoding::Raw {
-            return self.propose(write, told);
+            return self.propose(write, on_reply);
         }
-        let writes = self.clone();
+        let proposer = self.clone();
         drop(self.thread.spawn("store_encode", async move {
-            writes.charge(&write).await;
-            writes.propose(write, told);
+            proposer.charge_encoding(&write).await;
+            proposer.propose(write, on_reply);
         }));
     }
 
     /// Charges the thread for the CPU time of encoding the value.
-    async fn charge(&self, write: &Write) {
+    async fn charge_encoding(&self, write: &Write) {
         if self.encoding != Encoding::Raw {
             let work = Work { kind: "command_encode", bytes: write.value.len() as u64 };
             self.thread.run(work, || ()).await;
@@ -138,59 +139,63 @@ impl Writes {
     }
 
     /// Accounts for the memory of the encoded command, and of one append message per peer.
-    fn weigh(&self, body: u64) -> io::Result<()> {
-        self.table.buffers.take("encoded command", body)?;
-        (0..self.peers).try_for_each(|_| self.table.buffers.take("append", body))
+    fn allocate_buffers(&self, body: u64) -> io::Result<()> {
+        self.table.buffers.allocate("encoded command", body)?;
+        (0..self.peers).try_for_each(|_| self.table.buffers.allocate("append", body))
     }
 
-    fn propose(&self, write: Write, told: impl FnOnce(Reply) + Send + 'static) {
-        let Write { by, act, key, value, .. } = write;
+    fn propose(&self, write: Write, on_reply: impl FnOnce(Reply) + Send + 'static) {
+        let Write { origin, action, key, value, .. } = write;
         let raw = value.len() as u64;
-        let Encoded { form, body, body_crc, kept_crc: crc } = encode(self.encoding, value);
-        if self.weigh(body.len() as u64).is_err() {
-            return told(Reply::Busy);
+        let Encoded { format, body, body_crc, stored_crc: crc } = encode(self.encoding, value);
+        if self.allocate_buffers(body.len() as u64).is_err() {
+            return on_reply(Reply::Busy);
         }
         if self.encoding != Encoding::Raw {
             self.host.emit(StoreEvent::Encoded { raw, body: body.len() as u64 });
         }
-        let command = Command::Do { by, act, form, crc, key };
-        let told = move |done: Result<Applied, ProposeError>| told(outcome(done));
-        self.raft.propose_with(GROUP, &command.encode(), body, body_crc, told);
+        let command = Command::Write { origin, action, format, crc, key };
+        let on_reply = move |done: Result<Applied, ProposeError>| on_reply(proposal_reply(done));
+        self.raft.propose_with(GROUP, &command.encode(), body, body_crc, on_reply);
     }
 }
 
 /// Proposes batches of queued writes until the queue is closed.
-async fn batching(writes: Writes, bounds: Bounds, mut waiting: UnboundedReceiver<Write>) {
-    let slots = Arc::new(Semaphore::new(bounds.in_flight));
+async fn batch_loop(
+    proposer: Proposer,
+    limits: BatchLimits,
+    mut receiver: UnboundedReceiver<Write>,
+) {
+    let slots = Arc::new(Semaphore::new(limits.in_flight));
     let mut left_over = None;
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
-        let clock = writes.host.clock();
-        let Some(batch) = gather(&clock, bounds, &mut waiting, &mut left_over).await else {
+        let clock = proposer.host.clock();
+        let Some(batch) = collect_batch(&clock, limits, &mut receiver, &mut left_over).await else {
             return;
         };
         let commands = batch.len() as u64;
         let bytes = batch.iter().map(|write| write.value.len() as u64).sum();
-        writes.host.emit(StoreEvent::Batched { commands, bytes });
-        let whole = Arc::new(Batch::new(&batch));
-        let until = clock.now() + bounds.timeout;
+        proposer.host.emit(StoreEvent::Batched { commands, bytes });
+        let pending = Arc::new(Batch::new(&batch));
+        let until = clock.now() + limits.timeout;
         for (at, write) in batch.into_iter().enumerate() {
-            writes.charge(&write).await;
-            let told = whole.clone();
-            if writes.acked_early {
-                let version = writes.table.lock().index + 1 + at as u64;
-                told.told(at, Reply::Done { version });
-                writes.propose(write, drop);
+            proposer.charge_encoding(&write).await;
+            let handle = pending.clone();
+            if proposer.acked_early {
+                let version = proposer.table.lock().index + 1 + at as u64;
+                handle.record_reply(at, Reply::Done { version });
+                proposer.propose(write, drop);
             } else {
-                writes.propose(write, move |reply| told.told(at, reply));
+                proposer.propose(write, move |reply| handle.record_reply(at, reply));
             }
         }
-        let host = writes.host.clone();
-        drop(writes.thread.spawn("store_batch", async move {
+        let host = proposer.host.clone();
+        drop(proposer.thread.spawn("store_batch", async move {
             let clock = host.clock();
-            let over = clock.within(until.since(clock.now()), whole.over.notified());
-            let in_time = over.await.is_some();
-            let unknown = whole.finish();
+            let completed = clock.within(until.since(clock.now()), pending.completed.notified());
+            let in_time = completed.await.is_some();
+            let unknown = pending.finish();
             if !in_time {
                 host.emit(StoreEvent::BatchGivenUp { commands: unknown });
             }
@@ -200,28 +205,28 @@ async fn batching(writes: Writes, bounds: Bounds, mut waiting: UnboundedReceiver
 }
 
 /// Collects the next batch, or returns `None` if the queue is closed. A write that does not fit is
-/// put in `left_over` for the following batch.
-async fn gather(
+/// put in `undrained_values` for the following batch.
+async fn collect_batch(
     clock: &Clock,
-    bounds: Bounds,
-    waiting: &mut UnboundedReceiver<Write>,
+    limits: BatchLimits,
+    receiver: &mut UnboundedReceiver<Write>,
     left_over: &mut Option<Write>,
 ) -> Option<Vec<Write>> {
     let first = match left_over.take() {
         Some(first) => first,
-        None => waiting.recv().await?,
+        None => receiver.recv().await?,
     };
-    let until = clock.now() + bounds.linger;
+    let until = clock.now() + limits.linger;
     let mut bytes = first.value.len() as u64;
     let mut batch = vec![first];
-    while batch.len() < bounds.count && bytes < bounds.bytes {
-        let next = match waiting.try_recv() {
+    while batch.len() < limits.count && bytes < limits.bytes {
+        let next = match receiver.try_recv() {
             Ok(next) => Some(next),
-            Err(_) => clock.within(until.since(clock.now()), waiting.recv()).await.flatten(),
+            Err(_) => clock.within(until.since(clock.now()), receiver.recv()).await.flatten(),
         };
         let Some(next) = next else { break };
         bytes += next.value.len() as u64;
-        if bytes > bounds.bytes {
+        if bytes > limits.bytes {
             *left_over = Some(next);
             break;
         }
@@ -233,30 +238,30 @@ async fn gather(
 /// A batch that has been proposed and awaits its outcomes.
 struct Batch {
     replies: Mutex<Replies>,
-    over: Notify,
+    completed: Notify,
 }
 
 struct Replies {
     /// Each command's outbox, request id and, once known, reply.
     all: Vec<(Outbox, u64, Option<Reply>)>,
-    open: usize,
+    pending: usize,
 }
 
 impl Batch {
-    fn new(writes: &[Write]) -> Batch {
-        let all: Vec<_> = writes.iter().map(|w| (w.outbox.clone(), w.id, None)).collect();
+    fn new(proposer: &[Write]) -> Batch {
+        let all: Vec<_> = proposer.iter().map(|w| (w.outbox.clone(), w.id, None)).collect();
         let open = all.len();
-        Batch { replies: Mutex::new(Replies { all, open }), over: Notify::new() }
+        Batch { replies: Mutex::new(Replies { all, pending: open }), completed: Notify::new() }
     }
 
     /// Records the reply for the command at index `at`. Does nothing after `finish`.
-    fn told(&self, at: usize, reply: Reply) {
+    fn record_reply(&self, at: usize, reply: Reply) {
         let mut replies = self.replies.lock();
         let Some((.., outcome)) = replies.all.get_mut(at) else { return };
         *outcome = Some(reply);
-        replies.open -= 1;
-        if replies.open == 0 {
-            self.over.notify_one();
+        replies.pending -= 1;
+        if replies.pending == 0 {
+            self.completed.notify_one();
         }
     }
 
@@ -266,7 +271,7 @@ impl Batch {
         let mut unknown = 0;
         for (outbox, id, reply) in all {
             unknown += u64::from(reply.is_none());
-            outbox.push(id, reply.unwrap_or(Reply::Lost));
+            outbox.push(id, reply.unwrap_or(Reply::OutcomeUnknown));
         }
         unknown
     }
@@ -277,33 +282,36 @@ mod tests {
     use super::*;
 
     fn write(id: u64, len: usize) -> Write {
-        let by = By { session: 1, sequence: id, client: 1, op: id };
+        let origin = Origin { session: 1, sequence: id, client: 1, op: id };
         let value = Bytes::from(vec![0; len]);
         let outbox = Outbox::default();
-        let act = Act::Put;
-        Write { outbox, id, by, act, key: Bytes::new(), value }
+        let action = Action::Put;
+        Write { outbox, id, origin, action, key: Bytes::new(), value }
     }
 
     #[test]
     fn batch_completes_when_every_command_has_an_outcome() {
         let batch = Batch::new(&[write(1, 1), write(2, 1)]);
-        batch.told(1, Reply::Done { version: 7 });
-        assert_eq!(batch.replies.lock().open, 1);
-        batch.told(0, Reply::Busy);
-        assert_eq!(batch.replies.lock().open, 0);
+        batch.record_reply(1, Reply::Done { version: 7 });
+        assert_eq!(batch.replies.lock().pending, 1);
+        batch.record_reply(0, Reply::Busy);
+        assert_eq!(batch.replies.lock().pending, 0);
         assert_eq!(batch.finish(), 0);
-        batch.told(0, Reply::Busy);
+        batch.record_reply(0, Reply::Busy);
         assert_eq!(batch.finish(), 0, "a late reply is ignored");
     }
 
     #[test]
     fn commands_without_an_outcome_at_the_timeout_are_unknown() {
-        let writes = [write(1, 1), write(2, 1), write(3, 1)];
-        let batch = Batch::new(&writes);
-        batch.told(1, Reply::Done { version: 7 });
+        let proposer = [write(1, 1), write(2, 1), write(3, 1)];
+        let batch = Batch::new(&proposer);
+        batch.record_reply(1, Reply::Done { version: 7 });
         assert_eq!(batch.finish(), 2);
-        let told = writes.each_ref().map(|w| w.outbox.gathered());
+        let replies = proposer.each_ref().map(|w| w.outbox.take_replies());
         let done = vec![(2, Reply::Done { version: 7 })];
-        assert_eq!(told, [vec![(1, Reply::Lost)], done, vec![(3, Reply::Lost)]]);
+        assert_eq!(
+            replies,
+            [vec![(1, Reply::OutcomeUnknown)], done, vec![(3, Reply::OutcomeUnknown)]]
+        );
     }
 }

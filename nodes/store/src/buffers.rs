@@ -33,22 +33,22 @@ struct Inner {
 
 impl Buffers {
     /// Creates pooled or fresh buffers, depending on the settings.
-    pub(crate) fn new(host: &Host, own: &Own) -> Buffers {
+    pub(crate) fn new(host: &Host, settings: &Own) -> Buffers {
         let largest = AtomicU64::new(0);
         let pool = Mutex::new(None);
         let memory = host.memory();
-        let fresh = own.buffers == config::Buffers::Fresh;
-        let width = if own.strings == config::Strings::Utf16 { 2 } else { 1 };
+        let fresh = settings.buffers == config::Buffers::Fresh;
+        let width = if settings.strings == config::Strings::Utf16 { 2 } else { 1 };
         Buffers(Arc::new(Inner { memory, fresh, width, largest, pool }))
     }
 
     /// Accounts for a temporary string that holds a value of `bytes` bytes.
-    pub(crate) fn take_text(&self, what: &'static str, bytes: u64) -> io::Result<()> {
-        self.take(what, bytes.saturating_mul(self.0.width))
+    pub(crate) fn allocate_text(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+        self.allocate(what, bytes.saturating_mul(self.0.width))
     }
 
     /// Reserves memory for a value loaded as a string, until the reservation is dropped.
-    pub(crate) fn load(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
+    pub(crate) fn reserve_text(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
         self.0.memory.claim(what, bytes.saturating_mul(self.0.width))
     }
 
@@ -59,7 +59,7 @@ impl Buffers {
 
     /// Accounts for a temporary buffer of `bytes` bytes: allocates it, or grows the pooled buffer
     /// if needed.
-    pub(crate) fn take(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+    pub(crate) fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         let inner = &*self.0;
         if inner.fresh {
             return inner.memory.allocate(what, bytes);
@@ -69,7 +69,7 @@ impl Buffers {
         }
         let mut pool = inner.pool.lock();
         match &mut *pool {
-            Some(claim) => claim.set(bytes)?,
+            Some(reservation) => reservation.set(bytes)?,
             none => *none = Some(inner.memory.claim("buffer", bytes)?),
         }
         inner.largest.store(bytes, Ordering::Relaxed);

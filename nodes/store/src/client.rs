@@ -18,9 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Addr, Host, Members};
 
-use crate::ask::{Asked, Asker, Met, Patience};
-pub use crate::ask::{Manners, Pauses, Twice};
-use crate::command::{Act, By, MAX_KEY};
+use crate::command::{Action, MAX_KEY, Origin};
+use crate::requester::{Contact, RequestResult, Requester, Timeouts};
+pub use crate::requester::{DuplicateRequest, Pauses, RetryPolicy};
 pub use crate::wire::Item;
 use crate::wire::{MAX_IDS, Reply, Request};
 pub use raft_driver::members::{Membership, Target};
@@ -48,7 +48,7 @@ pub enum Outcome {
 
 /// The result of [`Client::get`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum GetResult {
     /// The key's value.
     Value {
         /// The log index of the command that wrote the value.
@@ -95,16 +95,16 @@ pub struct Status {
 }
 
 /// Failure reason: some nodes replied, but no leader did.
-pub const LATE: &str = "no leader in time";
+pub const NO_LEADER: &str = "no leader in time";
 /// Failure reason: no node replied.
-pub const NOBODY: &str = "no node answered in time";
+pub const NO_REPLY: &str = "no node answered in time";
 /// Failure reason: a node redirected to a leader that is not in the client's member list.
-pub const STRANGERS: &str = "the leader is not among the given members; add its address";
-const TOO_LONG: &str = "the key is too long";
+pub const UNKNOWN_LEADER: &str = "the leader is not among the given members; add its address";
+const KEY_TOO_LONG: &str = "the key is too long";
 
 /// A client of the store, with one connection and one session.
 pub struct Client {
-    asker: Asker,
+    requester: Requester,
     id: u64,
     session: Option<Session>,
 }
@@ -123,13 +123,22 @@ impl Client {
     /// # Panics
     /// If there are no members.
     pub fn new(host: Host, members: Members, id: u64) -> Client {
-        Client { asker: Asker::new(host, members, id), id, session: None }
+        Client { requester: Requester::new(host, members, id), id, session: None }
     }
 
     /// Sets a function that the client calls before each attempt to get its retry policy.
-    pub fn behaving(mut self, ways: impl Fn() -> Manners + Send + Sync + 'static) -> Client {
-        self.asker.ways = Some(Box::new(ways));
+    pub fn with_retry_policy(
+        mut self,
+        policy: impl Fn() -> RetryPolicy + Send + Sync + 'static,
+    ) -> Client {
+        self.requester.policy_fn = Some(Box::new(policy));
         self
+    }
+
+    /// The released name of [`Self::with_retry_policy`].
+    #[doc(hidden)]
+    pub fn behaving(self, policy: impl Fn() -> RetryPolicy + Send + Sync + 'static) -> Client {
+        self.with_retry_policy(policy)
     }
 
     /// The client's id.
@@ -140,18 +149,18 @@ impl Client {
     /// Finds the leader and opens a session, so that the first command does not have to. Returns
     /// false on failure, in which case the first command tries again.
     pub async fn connect(&mut self, within: Duration) -> bool {
-        let patience = self.asker.patience(within);
-        self.next(patience).await.is_ok()
+        let timeouts = self.requester.timeouts(within);
+        self.next_sequence(timeouts).await.is_ok()
     }
 
     /// Writes a value. `op` is the caller's id for this operation, and is stored with the value.
     pub async fn put(&mut self, key: &[u8], op: u64, value: Bytes, within: Duration) -> Outcome {
-        self.command(Act::Put, key, op, value, within).await
+        self.command(Action::Put, key, op, value, within).await
     }
 
     /// Deletes a key. Succeeds even if the key does not exist.
     pub async fn delete(&mut self, key: &[u8], op: u64, within: Duration) -> Outcome {
-        self.command(Act::Delete, key, op, Bytes::new(), within).await
+        self.command(Action::Delete, key, op, Bytes::new(), within).await
     }
 
     /// Writes a value if the key is at version `expected`. 0 means that the key must not exist.
@@ -163,25 +172,25 @@ impl Client {
         value: Bytes,
         within: Duration,
     ) -> Outcome {
-        self.command(Act::CompareAndSet { expected }, key, op, value, within).await
+        self.command(Action::CompareAndSet { expected }, key, op, value, within).await
     }
 
     /// Reads a key. The read is linearizable.
-    pub async fn get(&mut self, key: &[u8], within: Duration) -> Found {
+    pub async fn get(&mut self, key: &[u8], within: Duration) -> GetResult {
         if key.len() > MAX_KEY {
-            return Found::Missing;
+            return GetResult::Missing;
         }
         let request = Request::Get { key: Bytes::copy_from_slice(key) };
-        let patience = self.asker.patience(within);
-        let asked = self.asker.ask(&request, patience).await;
-        match asked.reply {
+        let timeouts = self.requester.timeouts(within);
+        let result = self.requester.send(&request, timeouts).await;
+        match result.reply {
             Some(Reply::Value { version, client, op, value }) => {
-                Found::Value { version, client, op, value }
+                GetResult::Value { version, client, op, value }
             }
-            Some(Reply::Missing) => Found::Missing,
-            Some(Reply::Refused { rule }) => Found::Fail(rule.text()),
-            Some(_) => Found::Fail("unexpected reply from the node"),
-            None => Found::Fail(late(asked.met)),
+            Some(Reply::Missing) => GetResult::Missing,
+            Some(Reply::Rejected { reason: rule }) => GetResult::Fail(rule.text()),
+            Some(_) => GetResult::Fail("unexpected reply from the node"),
+            None => GetResult::Fail(no_reply_reason(result.contact)),
         }
     }
 
@@ -189,24 +198,24 @@ impl Client {
     /// linearizable.
     pub async fn range(&mut self, from: &[u8], to: &[u8], limit: u32, within: Duration) -> Listing {
         if from.len().max(to.len()) > MAX_KEY {
-            return Listing::Fail(TOO_LONG);
+            return Listing::Fail(KEY_TOO_LONG);
         }
         let from = Bytes::copy_from_slice(from);
         let to = Bytes::copy_from_slice(to);
-        let patience = self.asker.patience(within);
-        let asked = self.asker.ask(&Request::Range { from, to, limit }, patience).await;
-        match asked.reply {
+        let timeouts = self.requester.timeouts(within);
+        let result = self.requester.send(&Request::Range { from, to, limit }, timeouts).await;
+        match result.reply {
             Some(Reply::Listing { items, more }) => Listing::Items { items, more },
-            Some(Reply::Refused { rule }) => Listing::Fail(rule.text()),
+            Some(Reply::Rejected { reason: rule }) => Listing::Fail(rule.text()),
             Some(_) => Listing::Fail("unexpected reply from the node"),
-            None => Listing::Fail(late(asked.met)),
+            None => Listing::Fail(no_reply_reason(result.contact)),
         }
     }
 
     /// Queries the status of the member `node`, without retries. Returns `None` if there is no
     /// reply, or if a different member replies.
     pub async fn status(&mut self, node: u64, within: Duration) -> Option<Status> {
-        let at = self.asker.members.all.iter().position(|m| m.id == node)?;
+        let at = self.requester.members.all.iter().position(|m| m.id == node)?;
         let (me, status) = self.status_at(at, within).await.ok()?;
         (me == node).then_some(status)
     }
@@ -217,7 +226,7 @@ impl Client {
     /// # Panics
     /// If `at` is out of range.
     pub async fn status_at(&mut self, at: usize, within: Duration) -> io::Result<(u64, Status)> {
-        match self.asker.ask_node(at, &Request::Status, within).await? {
+        match self.requester.send_to_node(at, &Request::Status, within).await? {
             Reply::Status { me, leader, index, hash, keys } => {
                 Ok((me, Status { leader, index, hash, keys }))
             }
@@ -235,13 +244,14 @@ impl Client {
         at: usize,
         within: Duration,
     ) -> io::Result<Vec<(u64, Addr)>> {
-        let nonsense = || io::Error::from(io::ErrorKind::InvalidData);
-        let Reply::Addresses(all) = self.asker.ask_node(at, &Request::Addresses, within).await?
+        let invalid_reply = || io::Error::from(io::ErrorKind::InvalidData);
+        let Reply::Addresses(all) =
+            self.requester.send_to_node(at, &Request::Addresses, within).await?
         else {
-            return Err(nonsense());
+            return Err(invalid_reply());
         };
         let read = |(id, addr): (u64, Bytes)| {
-            let text = std::str::from_utf8(&addr).map_err(|_| nonsense())?;
+            let text = std::str::from_utf8(&addr).map_err(|_| invalid_reply())?;
             Ok((id, Addr::from(text)))
         };
         all.into_iter().map(read).collect()
@@ -250,18 +260,18 @@ impl Client {
     /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
     /// a different member became leader meanwhile.
     pub async fn transfer(&mut self, to: u64, within: Duration) -> Outcome {
-        let patience = self.asker.patience(within);
-        outcome(self.asker.ask(&Request::Transfer { to }, patience).await)
+        let timeouts = self.requester.timeouts(within);
+        outcome(self.requester.send(&Request::Transfer { to }, timeouts).await)
     }
 
     /// Fetches the cluster's membership from the leader.
     pub async fn members(&mut self, within: Duration) -> Result<Membership, &'static str> {
-        let patience = self.asker.patience(within);
-        let asked = self.asker.ask(&Request::Members, patience).await;
-        match asked.reply {
+        let timeouts = self.requester.timeouts(within);
+        let result = self.requester.send(&Request::Members, timeouts).await;
+        match result.reply {
             Some(Reply::Members(members)) => Ok(members),
             Some(_) => Err("unexpected reply from the node"),
-            None => Err(late(asked.met)),
+            None => Err(no_reply_reason(result.contact)),
         }
     }
 
@@ -271,51 +281,52 @@ impl Client {
         if target.voters.len().max(target.learners.len()) > MAX_IDS {
             return Outcome::Fail("too many members");
         }
-        let patience = self.asker.patience(within);
-        outcome(self.asker.ask(&Request::Change(target), patience).await)
+        let timeouts = self.requester.timeouts(within);
+        outcome(self.requester.send(&Request::Change(target), timeouts).await)
     }
 
     async fn command(
         &mut self,
-        act: Act,
+        action: Action,
         key: &[u8],
         op: u64,
         value: Bytes,
         within: Duration,
     ) -> Outcome {
         if key.len() > MAX_KEY {
-            return Outcome::Fail(TOO_LONG);
+            return Outcome::Fail(KEY_TOO_LONG);
         }
         let key = Bytes::copy_from_slice(key);
-        let patience = self.asker.patience(within);
+        let timeouts = self.requester.timeouts(within);
         loop {
-            let (session, sequence) = match self.next(patience).await {
+            let (session, sequence) = match self.next_sequence(timeouts).await {
                 Ok(next) => next,
                 Err(why) => return Outcome::Fail(why),
             };
-            let by = By { session, sequence, client: self.id, op };
+            let origin = Origin { session, sequence, client: self.id, op };
             let key = key.clone();
             let value = value.clone();
-            let asked = self.asker.ask(&Request::Do { by, act, key, value }, patience).await;
-            if asked.reply == Some(Reply::NoSession) {
+            let result =
+                self.requester.send(&Request::Write { origin, action, key, value }, timeouts).await;
+            if result.reply == Some(Reply::NoSession) {
                 self.session = None;
-                if !asked.lost {
+                if !result.maybe_applied {
                     continue;
                 }
             }
-            return outcome(asked);
+            return outcome(result);
         }
     }
 
     /// Returns the session id and the next sequence number, opening a session if needed. A lost
     /// attempt to open one may leave an unused session behind until it is evicted.
-    async fn next(&mut self, patience: Patience) -> Result<(u64, u64), &'static str> {
+    async fn next_sequence(&mut self, timeouts: Timeouts) -> Result<(u64, u64), &'static str> {
         let session = match &mut self.session {
             Some(session) => session,
             none => {
-                let asked = self.asker.ask(&Request::Open, patience).await;
-                let Some(Reply::Opened { session }) = asked.reply else {
-                    return Err(late(asked.met));
+                let result = self.requester.send(&Request::Open, timeouts).await;
+                let Some(Reply::Opened { session }) = result.reply else {
+                    return Err(no_reply_reason(result.contact));
                 };
                 none.insert(Session { id: session, sequence: 0 })
             }
@@ -328,13 +339,13 @@ impl Client {
 /// Converts the result of a request into the command's outcome. A rejection covers only its own
 /// attempt. If an earlier attempt has an unknown outcome, only `Done` and `Mismatch` are
 /// conclusive, because the session stores them.
-fn outcome(asked: Asked) -> Outcome {
-    match asked.reply {
+fn outcome(result: RequestResult) -> Outcome {
+    match result.reply {
         Some(Reply::Done { version }) => Outcome::Ok { version },
         Some(Reply::Mismatch { version }) => Outcome::Mismatch { version },
-        _ if asked.lost => Outcome::Unknown,
-        Some(Reply::Refused { rule }) => Outcome::Fail(rule.text()),
-        None => Outcome::Fail(late(asked.met)),
+        _ if result.maybe_applied => Outcome::Unknown,
+        Some(Reply::Rejected { reason: rule }) => Outcome::Fail(rule.text()),
+        None => Outcome::Fail(no_reply_reason(result.contact)),
         // A stale sequence number, or a reply of the wrong type. Neither is expected, and neither
         // proves that the command was not applied.
         Some(_) => Outcome::Unknown,
@@ -342,31 +353,47 @@ fn outcome(asked: Asked) -> Outcome {
 }
 
 /// Returns the failure reason for a request that got no definite reply.
-fn late(met: Met) -> &'static str {
-    match met {
-        Met::Nobody => NOBODY,
-        Met::Nodes => LATE,
-        Met::Strangers => STRANGERS,
+fn no_reply_reason(contact: Contact) -> &'static str {
+    match contact {
+        Contact::NoReply => NO_REPLY,
+        Contact::NoLeader => NO_LEADER,
+        Contact::UnknownLeader => UNKNOWN_LEADER,
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DuplicateRequest as Twice;
+#[doc(hidden)]
+pub use self::GetResult as Found;
+#[doc(hidden)]
+pub use self::NO_LEADER as LATE;
+#[doc(hidden)]
+pub use self::NO_REPLY as NOBODY;
+#[doc(hidden)]
+pub use self::RetryPolicy as Manners;
+#[doc(hidden)]
+pub use self::UNKNOWN_LEADER as STRANGERS;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::Rule;
+    use crate::wire::RejectReason;
 
     #[test]
     fn outcome_is_unknown_without_a_definite_reply() {
-        let told = |reply, lost| outcome(Asked { reply, lost, met: Met::Nodes });
-        assert_eq!(told(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });
+        let outcome_of = |reply, maybe_applied| {
+            outcome(RequestResult { reply, maybe_applied, contact: Contact::NoLeader })
+        };
+        assert_eq!(outcome_of(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });
         let mismatch = Outcome::Mismatch { version: 0 };
-        assert_eq!(told(Some(Reply::Mismatch { version: 0 }), true), mismatch);
-        let refused = Reply::Refused { rule: Rule::NoSuchMember };
-        let why = Rule::NoSuchMember.text();
-        assert_eq!(told(Some(refused.clone()), false), Outcome::Fail(why));
-        assert_eq!(told(None, false), Outcome::Fail(LATE));
+        assert_eq!(outcome_of(Some(Reply::Mismatch { version: 0 }), true), mismatch);
+        let refused = Reply::Rejected { reason: RejectReason::NoSuchMember };
+        let why = RejectReason::NoSuchMember.text();
+        assert_eq!(outcome_of(Some(refused.clone()), false), Outcome::Fail(why));
+        assert_eq!(outcome_of(None, false), Outcome::Fail(NO_LEADER));
         for reply in [None, Some(refused), Some(Reply::NoSession), Some(Reply::Stale)] {
-            assert_eq!(told(reply, true), Outcome::Unknown);
+            assert_eq!(outcome_of(reply, true), Outcome::Unknown);
         }
     }
 }

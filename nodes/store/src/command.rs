@@ -17,19 +17,19 @@
 use bytes::{BufMut, Bytes};
 use raft_driver::rope::Numbers;
 
-use crate::encoding::Form;
+use crate::encoding::BodyFormat;
 
 /// Maximum key length in bytes.
 pub(crate) const MAX_KEY: usize = 1024;
 
 /// The low bits of the kind byte hold the action, and the high bits the body's format.
-const ACTS: u8 = 0x0f;
-const TEXT: u8 = 0x10;
-const BLOCK: u8 = 0x20;
+const ACTION_MASK: u8 = 0x0f;
+const BASE64_FLAG: u8 = 0x10;
+const LZ4_FLAG: u8 = 0x20;
 
 /// Identifies a command and the client that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct By {
+pub(crate) struct Origin {
     /// The log index at which the session was opened.
     pub(crate) session: u64,
     /// The command's sequence number in the session, starting at 1. A retry has the same number.
@@ -40,7 +40,7 @@ pub(crate) struct By {
     pub(crate) op: u64,
 }
 
-impl By {
+impl Origin {
     /// The encoded length in bytes.
     pub(crate) const LEN: usize = 32;
 
@@ -50,16 +50,16 @@ impl By {
         }
     }
 
-    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<By> {
+    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<Origin> {
         let session = n.u64()?;
         let sequence = n.u64()?;
-        Some(By { session, sequence, client: n.u64()?, op: n.u64()? })
+        Some(Origin { session, sequence, client: n.u64()?, op: n.u64()? })
     }
 }
 
 /// The change that a command makes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     Put,
     Delete,
     /// A put that is applied only if the key is at version `expected`. 0 means that the key must
@@ -75,11 +75,11 @@ pub(crate) enum Command {
     /// Opens a session whose id is the entry's index. `limit` is the proposer's `max_sessions`. It
     /// is part of the entry so that all nodes evict the same sessions.
     Open { limit: u64 },
-    Do {
-        by: By,
-        act: Act,
+    Write {
+        origin: Origin,
+        action: Action,
         /// The format of the entry's body.
-        form: Form,
+        format: BodyFormat,
         /// The CRC of the bytes that the table stores.
         crc: u32,
         key: Bytes,
@@ -94,23 +94,23 @@ impl Command {
                 out.put_u8(1);
                 out.put_u64_le(*limit);
             }
-            Command::Do { by, act, form, crc, key } => {
-                let act_code = match act {
-                    Act::Put => 2,
-                    Act::Delete => 3,
-                    Act::CompareAndSet { .. } => 4,
+            Command::Write { origin, action, format, crc, key } => {
+                let action_code = match action {
+                    Action::Put => 2,
+                    Action::Delete => 3,
+                    Action::CompareAndSet { .. } => 4,
                 };
-                out.put_u8(match form {
-                    Form::Plain => act_code,
-                    Form::Text => act_code | TEXT,
-                    Form::Block { .. } => act_code | BLOCK,
+                out.put_u8(match format {
+                    BodyFormat::Plain => action_code,
+                    BodyFormat::Base64 => action_code | BASE64_FLAG,
+                    BodyFormat::Lz4 { .. } => action_code | LZ4_FLAG,
                 });
-                by.encode(&mut out);
+                origin.encode(&mut out);
                 out.put_u32_le(*crc);
-                if let Form::Block { raw } = form {
+                if let BodyFormat::Lz4 { raw } = format {
                     out.put_u32_le(*raw);
                 }
-                if let Act::CompareAndSet { expected } = act {
+                if let Action::CompareAndSet { expected } = action {
                     out.put_u64_le(*expected);
                 }
                 out.put_slice(key);
@@ -121,8 +121,8 @@ impl Command {
 
     /// Decodes an entry's context. Returns `None` if this version does not know the command.
     pub(crate) fn decode(context: &[u8]) -> Option<Command> {
-        let (mut command, rest) = Command::head(context)?;
-        if let Command::Do { key, .. } = &mut command {
+        let (mut command, rest) = Command::decode_header(context)?;
+        if let Command::Write { key, .. } = &mut command {
             // Copy the key, so that it does not keep the whole message buffer alive.
             *key = Bytes::copy_from_slice(rest);
         }
@@ -131,39 +131,39 @@ impl Command {
 
     /// Returns whether this version can decode the command in `context`.
     pub(crate) fn is_known(context: &[u8]) -> bool {
-        Command::head(context).is_some()
+        Command::decode_header(context).is_some()
     }
 
     /// Decodes the command except for its key, and returns the key as a borrowed slice.
-    fn head(context: &[u8]) -> Option<(Command, &[u8])> {
+    fn decode_header(context: &[u8]) -> Option<(Command, &[u8])> {
         let mut n = Numbers(context);
         let kind = n.u8()?;
         if kind == 1 {
             let limit = n.u64()?;
             return n.0.is_empty().then_some((Command::Open { limit }, n.0));
         }
-        let by = By::decode(&mut n)?;
+        let origin = Origin::decode(&mut n)?;
         let crc = n.u32()?;
-        let form = match kind & !ACTS {
-            0 => Form::Plain,
-            TEXT => Form::Text,
-            BLOCK => Form::Block { raw: n.u32()? },
+        let format = match kind & !ACTION_MASK {
+            0 => BodyFormat::Plain,
+            BASE64_FLAG => BodyFormat::Base64,
+            LZ4_FLAG => BodyFormat::Lz4 { raw: n.u32()? },
             _ => return None,
         };
-        let act = match kind & ACTS {
-            2 => Act::Put,
-            3 => Act::Delete,
-            4 => Act::CompareAndSet { expected: n.u64()? },
+        let action = match kind & ACTION_MASK {
+            2 => Action::Put,
+            3 => Action::Delete,
+            4 => Action::CompareAndSet { expected: n.u64()? },
             _ => return None,
         };
-        let command = Command::Do { by, act, form, crc, key: Bytes::new() };
+        let command = Command::Write { origin, action, format, crc, key: Bytes::new() };
         (n.0.len() <= MAX_KEY).then_some((command, n.0))
     }
 }
 
 /// The state machine's result for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ApplyResult {
     /// The session was opened.
     Opened,
     /// Applied. `version` is the log index at which the command was first applied.
@@ -175,35 +175,35 @@ pub(crate) enum Answer {
     /// Not applied: the session has already seen a later command.
     Stale,
     /// Not applied: the entry's body is malformed.
-    Refused,
+    Malformed,
 }
 
-impl Answer {
+impl ApplyResult {
     /// The encoded length in bytes.
     pub(crate) const LEN: usize = 9;
 
-    pub(crate) fn encode(self) -> [u8; Answer::LEN] {
+    pub(crate) fn encode(self) -> [u8; ApplyResult::LEN] {
         let (kind, version) = match self {
-            Answer::Opened => (1, 0),
-            Answer::Done { version } => (2, version),
-            Answer::Mismatch { version } => (3, version),
-            Answer::NoSession => (4, 0),
-            Answer::Stale => (5, 0),
-            Answer::Refused => (6, 0),
+            ApplyResult::Opened => (1, 0),
+            ApplyResult::Done { version } => (2, version),
+            ApplyResult::Mismatch { version } => (3, version),
+            ApplyResult::NoSession => (4, 0),
+            ApplyResult::Stale => (5, 0),
+            ApplyResult::Malformed => (6, 0),
         };
-        let mut out = [kind; Answer::LEN];
+        let mut out = [kind; ApplyResult::LEN];
         out[1..].copy_from_slice(&u64::to_le_bytes(version));
         out
     }
 
-    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<Answer> {
+    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<ApplyResult> {
         Some(match (n.u8()?, n.u64()?) {
-            (1, 0) => Answer::Opened,
-            (2, version) => Answer::Done { version },
-            (3, version) => Answer::Mismatch { version },
-            (4, 0) => Answer::NoSession,
-            (5, 0) => Answer::Stale,
-            (6, 0) => Answer::Refused,
+            (1, 0) => ApplyResult::Opened,
+            (2, version) => ApplyResult::Done { version },
+            (3, version) => ApplyResult::Mismatch { version },
+            (4, 0) => ApplyResult::NoSession,
+            (5, 0) => ApplyResult::Stale,
+            (6, 0) => ApplyResult::Malformed,
             _ => return None,
         })
     }
@@ -214,8 +214,8 @@ pub(crate) mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    pub(crate) fn by() -> impl Strategy<Value = By> {
-        any::<[u64; 4]>().prop_map(|[session, sequence, client, op]| By {
+    pub(crate) fn any_origin() -> impl Strategy<Value = Origin> {
+        any::<[u64; 4]>().prop_map(|[session, sequence, client, op]| Origin {
             session,
             sequence,
             client,
@@ -223,19 +223,19 @@ pub(crate) mod tests {
         })
     }
 
-    pub(crate) fn act() -> impl Strategy<Value = Act> {
+    pub(crate) fn any_action() -> impl Strategy<Value = Action> {
         prop_oneof![
-            Just(Act::Put),
-            Just(Act::Delete),
-            any::<u64>().prop_map(|expected| Act::CompareAndSet { expected }),
+            Just(Action::Put),
+            Just(Action::Delete),
+            any::<u64>().prop_map(|expected| Action::CompareAndSet { expected }),
         ]
     }
 
-    fn form() -> impl Strategy<Value = Form> {
+    fn form() -> impl Strategy<Value = BodyFormat> {
         prop_oneof![
-            Just(Form::Plain),
-            Just(Form::Text),
-            any::<u32>().prop_map(|raw| Form::Block { raw }),
+            Just(BodyFormat::Plain),
+            Just(BodyFormat::Base64),
+            any::<u32>().prop_map(|raw| BodyFormat::Lz4 { raw }),
         ]
     }
 
@@ -243,8 +243,11 @@ pub(crate) mod tests {
         let key = prop::collection::vec(any::<u8>(), 0..=MAX_KEY).prop_map(Bytes::from);
         prop_oneof![
             any::<u64>().prop_map(|limit| Command::Open { limit }),
-            (by(), act(), form(), any::<u32>(), key)
-                .prop_map(|(by, act, form, crc, key)| { Command::Do { by, act, form, crc, key } }),
+            (any_origin(), any_action(), form(), any::<u32>(), key).prop_map(
+                |(origin, action, format, crc, key)| {
+                    Command::Write { origin, action, format, crc, key }
+                }
+            ),
         ]
     }
 
@@ -252,21 +255,21 @@ pub(crate) mod tests {
         #[test]
         fn commands_and_results_round_trip(command in command(), version in any::<u64>()) {
             prop_assert_eq!(Command::decode(&command.encode()), Some(command));
-            for answer in [
-                Answer::Opened,
-                Answer::Done { version },
-                Answer::Mismatch { version },
-                Answer::NoSession,
-                Answer::Stale,
-                Answer::Refused,
+            for result in [
+                ApplyResult::Opened,
+                ApplyResult::Done { version },
+                ApplyResult::Mismatch { version },
+                ApplyResult::NoSession,
+                ApplyResult::Stale,
+                ApplyResult::Malformed,
             ] {
-                prop_assert_eq!(Answer::decode(&mut Numbers(&answer.encode())), Some(answer));
+                prop_assert_eq!(ApplyResult::decode(&mut Numbers(&result.encode())), Some(result));
             }
         }
 
         #[test]
         fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..1200)) {
-            let _ = Answer::decode(&mut Numbers(&bytes));
+            let _ = ApplyResult::decode(&mut Numbers(&bytes));
             prop_assert_eq!(Command::is_known(&bytes), Command::decode(&bytes).is_some());
             if let Some(command) = Command::decode(&bytes) {
                 prop_assert_eq!(command.encode(), bytes);
@@ -277,9 +280,11 @@ pub(crate) mod tests {
     #[test]
     fn commands_of_later_versions_are_unknown() {
         let open = Command::Open { limit: 3 }.encode();
-        let by = By { session: 1, sequence: 1, client: 1, op: 1 };
+        let origin = Origin { session: 1, sequence: 1, client: 1, op: 1 };
         let key = Bytes::new();
-        let put = Command::Do { by, act: Act::Put, form: Form::Plain, crc: 0, key }.encode();
+        let put =
+            Command::Write { origin, action: Action::Put, format: BodyFormat::Plain, crc: 0, key }
+                .encode();
         let of_kind = |kind: u8| [&[kind], &put[1..]].concat();
         assert!([&open, &put, &of_kind(3)].into_iter().all(|known| Command::is_known(known)));
         let longer = [&open[..], &[0]].concat();
@@ -290,9 +295,10 @@ pub(crate) mod tests {
 
     #[test]
     fn command_with_oversized_key_does_not_decode() {
-        let by = By { session: 1, sequence: 1, client: 1, op: 1 };
+        let origin = Origin { session: 1, sequence: 1, client: 1, op: 1 };
         let key = Bytes::from(vec![7; MAX_KEY + 1]);
-        let long = Command::Do { by, act: Act::Put, form: Form::Plain, crc: 0, key };
+        let long =
+            Command::Write { origin, action: Action::Put, format: BodyFormat::Plain, crc: 0, key };
         assert_eq!(Command::decode(&long.encode()), None);
     }
 }

@@ -33,24 +33,24 @@ enum Stage {
 }
 
 #[derive(Default)]
-struct Gathered {
+struct OutboxState {
     replies: VecDeque<(u64, Reply)>,
     /// The number of requests whose reply has not been sent.
-    waiting: u64,
+    outstanding: u64,
     waker: Option<Waker>,
     stage: Stage,
 }
 
 /// The queue of replies to one client.
 #[derive(Clone, Default)]
-pub(crate) struct Outbox(Arc<Mutex<Gathered>>);
+pub(crate) struct Outbox(Arc<Mutex<OutboxState>>);
 
 impl Outbox {
     /// Counts a new request, and returns how many were outstanding before it.
     fn admit(&self) -> u64 {
         let mut state = self.0.lock();
-        state.waiting += 1;
-        state.waiting - 1
+        state.outstanding += 1;
+        state.outstanding - 1
     }
 
     /// Queues the reply to request `id`, unless the connection is closed.
@@ -103,17 +103,17 @@ impl Outbox {
 
     /// Removes and returns the queued replies.
     #[cfg(test)]
-    pub(crate) fn gathered(&self) -> Vec<(u64, Reply)> {
+    pub(crate) fn take_replies(&self) -> Vec<(u64, Reply)> {
         self.0.lock().replies.drain(..).collect()
     }
 
     /// Records that a reply has been sent.
-    fn left(&self) {
-        self.0.lock().waiting -= 1;
+    fn mark_sent(&self) {
+        self.0.lock().outstanding -= 1;
     }
 }
 
-fn wake(mut state: MutexGuard<'_, Gathered>) {
+fn wake(mut state: MutexGuard<'_, OutboxState>) {
     let waker = state.waker.take();
     drop(state);
     if let Some(waker) = waker {
@@ -154,8 +154,8 @@ pub(crate) async fn receive(
         };
         let Some((id, request)) = frame.as_ref().and_then(decode_request) else { break };
         match outbox.admit() {
-            waiting if waiting < limits.requests => serve(&outbox, id, request),
-            waiting if waiting < 2 * limits.requests => outbox.push(id, Reply::Busy),
+            outstanding if outstanding < limits.requests => serve(&outbox, id, request),
+            outstanding if outstanding < 2 * limits.requests => outbox.push(id, Reply::Busy),
             _ => break,
         }
     }
@@ -164,7 +164,7 @@ pub(crate) async fn receive(
 
 /// Sends replies until the connection fails or the outbox is closed. Returns whether the connection
 /// was closed gracefully.
-pub(crate) async fn reply(mut tx: Sender, outbox: Outbox) -> bool {
+pub(crate) async fn send_replies(mut tx: Sender, outbox: Outbox) -> bool {
     while let Some((id, reply)) = poll_fn(|cx| outbox.poll_next(cx)).await {
         let frame = encode_reply(id, &reply);
         let mut send = pin!(tx.send(CLIENT, frame));
@@ -177,15 +177,15 @@ pub(crate) async fn reply(mut tx: Sender, outbox: Outbox) -> bool {
             outbox.close();
             break;
         }
-        outbox.left();
+        outbox.mark_sent();
     }
-    let cut = outbox.0.lock().stage == Stage::Closed;
-    if cut {
+    let aborted = outbox.0.lock().stage == Stage::Closed;
+    if aborted {
         tx.abort()
     } else {
         tx.close()
     }
-    !cut
+    !aborted
 }
 
 #[cfg(test)]
@@ -224,7 +224,7 @@ mod tests {
         outbox.push(1, Reply::Busy);
         assert_eq!(outbox.admit(), 2);
         assert!(matches!(next(&outbox), Poll::Ready(Some(_))));
-        outbox.left();
+        outbox.mark_sent();
         assert_eq!(outbox.admit(), 2);
     }
 }

@@ -16,40 +16,40 @@ use bytes::Bytes;
 use crate::config::Encoding;
 
 /// The highest allowed `max_value`, and so the size limit of any value.
-pub(crate) const LONGEST: u32 = 16 << 20;
+pub(crate) const MAX_VALUE_LEN: u32 = 16 << 20;
 
 /// The format of a command's body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum BodyFormat {
     /// The raw value.
     #[default]
     Plain,
     /// The value in base64.
-    Text,
+    Base64,
     /// An LZ4 block that decompresses to `raw` bytes.
-    Block { raw: u32 },
+    Lz4 { raw: u32 },
 }
 
 /// A value encoded for the log.
 pub(crate) struct Encoded {
-    pub(crate) form: Form,
+    pub(crate) format: BodyFormat,
     pub(crate) body: Bytes,
     /// The CRC of `body`.
     pub(crate) body_crc: u32,
     /// The CRC of the bytes that the table will store.
-    pub(crate) kept_crc: u32,
+    pub(crate) stored_crc: u32,
 }
 
 /// Encodes a value. An empty value stays raw.
 pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
     match encoding {
         Encoding::Json if !value.is_empty() => {
-            let body = Bytes::from(to_text(&value));
+            let body = Bytes::from(to_base64(&value));
             let body_crc = host::crc::of(&body);
-            let kept_crc = host::crc::of(&value);
-            Encoded { form: Form::Text, body, body_crc, kept_crc }
+            let stored_crc = host::crc::of(&value);
+            Encoded { format: BodyFormat::Base64, body, body_crc, stored_crc }
         }
-        Encoding::Lz4 if !value.is_empty() && value.len() <= LONGEST as usize => {
+        Encoding::Lz4 if !value.is_empty() && value.len() <= MAX_VALUE_LEN as usize => {
             let block = lz4_flex::block::compress(&value);
             if block.len() >= value.len() {
                 return plain(value);
@@ -58,7 +58,7 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
             // Copy the block, because the compressor's buffer is sized for incompressible input.
             let body = Bytes::copy_from_slice(&block);
             let crc = host::crc::of(&body);
-            Encoded { form: Form::Block { raw }, body, body_crc: crc, kept_crc: crc }
+            Encoded { format: BodyFormat::Lz4 { raw }, body, body_crc: crc, stored_crc: crc }
         }
         _ => plain(value),
     }
@@ -66,17 +66,17 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
 
 fn plain(value: Bytes) -> Encoded {
     let crc = host::crc::of(&value);
-    Encoded { form: Form::Plain, body: value, body_crc: crc, kept_crc: crc }
+    Encoded { format: BodyFormat::Plain, body: value, body_crc: crc, stored_crc: crc }
 }
 
 /// Returns whether an LZ4 block of `block` bytes can decompress to `raw` bytes. Each input byte
 /// yields at most 255 output bytes.
 pub(crate) fn is_plausible(block: usize, raw: u32) -> bool {
-    raw > 0 && raw <= LONGEST && u64::from(raw) <= 255 * block as u64
+    raw > 0 && raw <= MAX_VALUE_LEN && u64::from(raw) <= 255 * block as u64
 }
 
 /// Decompresses a block. Returns `None` if it is invalid or does not yield exactly `raw` bytes.
-pub(crate) fn unpack(block: &[u8], raw: u32) -> Option<Bytes> {
+pub(crate) fn decompress(block: &[u8], raw: u32) -> Option<Bytes> {
     if !is_plausible(block.len(), raw) {
         return None;
     }
@@ -85,12 +85,12 @@ pub(crate) fn unpack(block: &[u8], raw: u32) -> Option<Bytes> {
 }
 
 /// Encodes a value as padded base64 (RFC 4648).
-pub(crate) fn to_text(value: &[u8]) -> Vec<u8> {
+pub(crate) fn to_base64(value: &[u8]) -> Vec<u8> {
     STANDARD.encode(value).into_bytes()
 }
 
 /// Decodes base64. Returns `None` unless `text` is exactly what `to_base64` produces.
-pub(crate) fn from_text(text: &[u8]) -> Option<Bytes> {
+pub(crate) fn from_base64(text: &[u8]) -> Option<Bytes> {
     STANDARD.decode(text).ok().map(Bytes::from)
 }
 
@@ -101,10 +101,10 @@ mod tests {
 
     /// Decodes an encoded value.
     fn decoded(encoded: &Encoded) -> Option<Bytes> {
-        match encoded.form {
-            Form::Plain => Some(encoded.body.clone()),
-            Form::Text => from_text(&encoded.body),
-            Form::Block { raw } => unpack(&encoded.body, raw),
+        match encoded.format {
+            BodyFormat::Plain => Some(encoded.body.clone()),
+            BodyFormat::Base64 => from_base64(&encoded.body),
+            BodyFormat::Lz4 { raw } => decompress(&encoded.body, raw),
         }
     }
 
@@ -113,20 +113,20 @@ mod tests {
         let pairs =
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("fooba", "Zm9vYmE=")];
         for (value, text) in pairs {
-            assert_eq!(to_text(value.as_bytes()), text.as_bytes());
-            assert_eq!(from_text(text.as_bytes()).unwrap(), value);
+            assert_eq!(to_base64(value.as_bytes()), text.as_bytes());
+            assert_eq!(from_base64(text.as_bytes()).unwrap(), value);
         }
         for wrong in ["Zg=", "Zg", "Zh==", "Zm9=", "Z===", "====", "Zm 8", "Zm8=Zm8="] {
-            assert_eq!(from_text(wrong.as_bytes()), None, "{wrong}");
+            assert_eq!(from_base64(wrong.as_bytes()), None, "{wrong}");
         }
     }
 
     #[test]
     fn block_with_wrong_declared_length_is_rejected() {
         let block = lz4_flex::block::compress(&[7; 10_000]);
-        assert_eq!(unpack(&block, 10_000).unwrap(), vec![7; 10_000]);
-        for raw in [0, 9_999, 10_001, LONGEST, LONGEST + 1, u32::MAX] {
-            assert_eq!(unpack(&block, raw), None, "{raw}");
+        assert_eq!(decompress(&block, 10_000).unwrap(), vec![7; 10_000]);
+        for raw in [0, 9_999, 10_001, MAX_VALUE_LEN, MAX_VALUE_LEN + 1, u32::MAX] {
+            assert_eq!(decompress(&block, raw), None, "{raw}");
         }
         assert!(!is_plausible(block.len(), 255 * block.len() as u32 + 1));
     }
@@ -136,7 +136,7 @@ mod tests {
         let noise: Vec<u8> =
             (0..2000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         let encoded = encode(Encoding::Lz4, Bytes::from(b"abc".to_vec()));
-        assert_eq!((encoded.form, &encoded.body[..]), (Form::Plain, &b"abc"[..]));
+        assert_eq!((encoded.format, &encoded.body[..]), (BodyFormat::Plain, &b"abc"[..]));
         let encoded = encode(Encoding::Lz4, noise.clone().into());
         assert!(encoded.body.len() <= noise.len());
     }
@@ -162,13 +162,13 @@ mod tests {
             bytes in prop::collection::vec(any::<u8>(), 0..400), raw in any::<u32>(), small in 0u32..2000,
         ) {
             for raw in [raw, small] {
-                if let Some(value) = unpack(&bytes, raw) {
+                if let Some(value) = decompress(&bytes, raw) {
                     prop_assert_eq!(value.len(), raw as usize);
                     prop_assert!(value.len() <= 255 * bytes.len());
                 }
             }
-            if let Some(value) = from_text(&bytes) {
-                prop_assert_eq!(to_text(&value), bytes);
+            if let Some(value) = from_base64(&bytes) {
+                prop_assert_eq!(to_base64(&value), bytes);
             }
         }
 
@@ -177,7 +177,7 @@ mod tests {
             let mut block = lz4_flex::block::compress(&b"ABCDEFG".repeat(len));
             let at = at % block.len();
             block[at] = with;
-            if let Some(value) = unpack(&block, 7 * len as u32) {
+            if let Some(value) = decompress(&block, 7 * len as u32) {
                 prop_assert_eq!(value.len(), 7 * len);
             }
         }

@@ -7,7 +7,6 @@
 //! [`run`] runs a node and is called at each boot; [`client::Client`] is its client. Not supported:
 //! watches, multi-key transactions.
 
-mod ask;
 mod batch;
 mod buffers;
 pub mod client;
@@ -20,6 +19,7 @@ mod machine;
 mod pages;
 mod plants;
 mod proposal;
+mod requester;
 mod server;
 mod session;
 mod table;

@@ -22,9 +22,9 @@ use raft_driver::{Image, Settling, StateMachine, foreign};
 
 use crate::Config;
 use crate::buffers::Buffers;
-use crate::command::{Act, Command};
+use crate::command::{Action, Command};
 use crate::config::{self, Close, Encoding};
-use crate::encoding::Form;
+use crate::encoding::BodyFormat;
 use crate::event::StoreEvent;
 use crate::pages::Pages;
 use crate::plants::Plants;
@@ -36,11 +36,11 @@ pub(crate) struct SharedTable {
     host: Host,
     table: Arc<Mutex<Table>>,
     pub(crate) buffers: Buffers,
-    upkeep: Option<Arc<Upkeep>>,
+    worker: Option<Arc<DeferredWorker>>,
     /// Whether the values count as being in memory, rather than only on disk.
     in_memory: bool,
     /// Whether values are written to snapshots as their stored LZ4 blocks.
-    packs: bool,
+    compressed: bool,
 }
 
 impl SharedTable {
@@ -53,11 +53,11 @@ impl SharedTable {
             table.fill(config.own.starts_with, &value);
         }
         let table = Arc::new(Mutex::new(table));
-        let upkeep = Upkeep::open(host, config).await?.map(Arc::new);
+        let worker = DeferredWorker::open(host, config).await?.map(Arc::new);
         let buffers = Buffers::new(host, &config.own);
         let in_memory = config.own.table == config::Table::Memory;
-        let packs = config.own.encoding == Encoding::Lz4;
-        Ok(SharedTable { host: host.clone(), table, buffers, upkeep, in_memory, packs })
+        let compressed = config.own.encoding == Encoding::Lz4;
+        Ok(SharedTable { host: host.clone(), table, buffers, worker, in_memory, compressed })
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Table> {
@@ -65,34 +65,38 @@ impl SharedTable {
     }
 
     /// Creates the state machine for this table. There must be only one.
-    pub(crate) fn machine(&self) -> Machine {
-        let mut machine =
-            Machine { table: self.clone(), owed: Vec::new(), live: None, failed: None };
+    pub(crate) fn machine(&self) -> StoreMachine {
+        let mut machine = StoreMachine {
+            table: self.clone(),
+            deferred: Vec::new(),
+            reservation: None,
+            failed: None,
+        };
         if self.lock().keys() > 0 {
-            machine.failed = machine.refilled().err();
+            machine.failed = machine.account_reload().err();
         }
         machine
     }
 
     /// Whether a command was applied after the table was closed.
-    pub(crate) fn was_found_closed(&self) -> bool {
-        self.upkeep.as_ref().is_some_and(|upkeep| upkeep.said.load(Ordering::SeqCst))
+    pub(crate) fn was_used_after_close(&self) -> bool {
+        self.worker.as_ref().is_some_and(|worker| worker.used_after_close.load(Ordering::SeqCst))
     }
 
     /// Closes the table, so that applying further commands fails.
     pub(crate) fn close(&self) {
-        if let Some(upkeep) = &self.upkeep {
-            upkeep.closed.store(true, Ordering::SeqCst);
+        if let Some(worker) = &self.worker {
+            worker.closed.store(true, Ordering::SeqCst);
         }
     }
 }
 
 /// Deferred work for one log entry. `raw` is the value's decoded length in bytes.
-enum Owed {
+enum DeferredWork {
     /// Charge the CPU time for decoding a value.
     Decode { raw: u64 },
     /// Empty the table's files.
-    Afresh,
+    Reset,
     /// Write a value restored from a snapshot.
     Fill { key: Bytes, raw: u64 },
     /// Write a value that a command put.
@@ -102,7 +106,7 @@ enum Owed {
 }
 
 /// Performs the deferred work of applied entries.
-struct Upkeep {
+struct DeferredWorker {
     host: Host,
     /// The apply thread.
     thread: Thread,
@@ -111,64 +115,64 @@ struct Upkeep {
     pages: Option<Pages>,
     closed: AtomicBool,
     /// Whether `AppliedAfterClose` has been emitted.
-    said: AtomicBool,
+    used_after_close: AtomicBool,
 }
 
-impl Upkeep {
-    async fn open(host: &Host, config: &Config) -> io::Result<Option<Upkeep>> {
-        let own = &config.own;
-        let on_disk = own.table == config::Table::Pages;
-        if !on_disk && own.encoding == Encoding::Raw && own.close == Close::Drains {
+impl DeferredWorker {
+    async fn open(host: &Host, config: &Config) -> io::Result<Option<DeferredWorker>> {
+        let settings = &config.own;
+        let on_disk = settings.table == config::Table::Pages;
+        if !on_disk && settings.encoding == Encoding::Raw && settings.close == Close::Drains {
             return Ok(None);
         }
         let pages = if on_disk { Some(Pages::open(host).await?) } else { None };
-        Ok(Some(Upkeep {
+        Ok(Some(DeferredWorker {
             host: host.clone(),
             thread: host.thread(config.raft.apply_thread.0),
             snapshots: host.thread(config.raft.snapshot_thread.0),
             pages,
             closed: AtomicBool::new(false),
-            said: AtomicBool::new(false),
+            used_after_close: AtomicBool::new(false),
         }))
     }
 
     /// Performs the deferred work, given with each entry's log index. Fails if the table is closed.
-    async fn settle(&self, owed: Vec<(u64, Owed)>) -> io::Result<()> {
-        for (index, owed) in owed {
-            self.is_open(index)?;
-            self.one(owed).await?;
-            self.is_open(index)?;
+    async fn perform_all(&self, deferred: Vec<(u64, DeferredWork)>) -> io::Result<()> {
+        for (index, deferred) in deferred {
+            self.check_open(index)?;
+            self.perform(deferred).await?;
+            self.check_open(index)?;
         }
         Ok(())
     }
 
-    async fn one(&self, owed: Owed) -> io::Result<()> {
+    async fn perform(&self, deferred: DeferredWork) -> io::Result<()> {
         let work = |kind, bytes| Work { kind, bytes };
-        match (owed, &self.pages) {
-            (Owed::Decode { raw }, _) => {
+        match (deferred, &self.pages) {
+            (DeferredWork::Decode { raw }, _) => {
                 self.thread.run(work("command_decode", raw), || ()).await;
                 Ok(())
             }
             (_, None) => Ok(()),
-            (Owed::Afresh, Some(pages)) => pages.begin_afresh().await,
+            (DeferredWork::Reset, Some(pages)) => pages.reset().await,
             // The Raft driver charges the CPU time of a restore.
-            (Owed::Fill { key, raw }, Some(pages)) => pages.put(&key, raw).await,
-            (Owed::Put { key, raw }, Some(pages)) => {
+            (DeferredWork::Fill { key, raw }, Some(pages)) => pages.put(&key, raw).await,
+            (DeferredWork::Put { key, raw }, Some(pages)) => {
                 self.thread.run(work("table_write", raw), || ()).await;
                 pages.put(&key, raw).await
             }
-            (Owed::Remove { key }, Some(pages)) => {
+            (DeferredWork::Remove { key }, Some(pages)) => {
                 self.thread.run(work("table_write", 0), || ()).await;
                 pages.remove(&key).await
             }
         }
     }
 
-    fn is_open(&self, index: u64) -> io::Result<()> {
+    fn check_open(&self, index: u64) -> io::Result<()> {
         if !self.closed.load(Ordering::SeqCst) {
             return Ok(());
         }
-        if !self.said.swap(true, Ordering::SeqCst) {
+        if !self.used_after_close.swap(true, Ordering::SeqCst) {
             self.host.emit(StoreEvent::AppliedAfterClose { index });
         }
         Err(io::Error::other("the table was closed while commands were applied"))
@@ -177,30 +181,32 @@ impl Upkeep {
 
 /// The error for a snapshot that does not decode. Its checksums were valid, so it is in a foreign
 /// format rather than corrupt.
-fn not_ours() -> io::Error {
+fn unknown_format() -> io::Error {
     foreign("the state in a snapshot")
 }
 
 /// The store's Raft state machine.
-pub(crate) struct Machine {
+pub(crate) struct StoreMachine {
     table: SharedTable,
-    owed: Vec<(u64, Owed)>,
+    deferred: Vec<(u64, DeferredWork)>,
     /// The memory reservation for the table's values.
-    live: Option<Reservation>,
+    reservation: Option<Reservation>,
     /// A fatal error, which the next `settle` returns.
     failed: Option<io::Error>,
 }
 
-impl Machine {
+impl StoreMachine {
     /// Accounts for the memory of an applied command: the table's new size `table`, the decoded
     /// value of `raw` bytes, and its document if the table is on disk.
-    fn weigh(&mut self, raw: u64, table: u64) {
+    fn account_memory(&mut self, raw: u64, table: u64) {
         let document = match self.table.in_memory {
             true => Ok(()),
-            false => self.table.buffers.take("document", raw),
+            false => self.table.buffers.allocate("document", raw),
         };
-        let decoded = self.table.buffers.take_text("decoded command", raw);
-        let grown = self.live().and_then(|live| live.map_or(Ok(()), |live| live.set(table)));
+        let decoded = self.table.buffers.allocate_text("decoded command", raw);
+        let grown = self
+            .table_reservation()
+            .and_then(|reserved| reserved.map_or(Ok(()), |reserved| reserved.set(table)));
         if let Err(error) = document.and(decoded).and(grown) {
             self.failed.get_or_insert(error);
         }
@@ -208,58 +214,60 @@ impl Machine {
 
     /// Returns the reservation for the values, creating it if needed, or `None` if the table is on
     /// disk.
-    fn live(&mut self) -> io::Result<Option<&mut Reservation>> {
-        if self.table.in_memory && self.live.is_none() {
-            self.live = Some(self.table.host.memory().claim("table", 0)?);
+    fn table_reservation(&mut self) -> io::Result<Option<&mut Reservation>> {
+        if self.table.in_memory && self.reservation.is_none() {
+            self.reservation = Some(self.table.host.memory().claim("table", 0)?);
         }
-        Ok(self.live.as_mut())
+        Ok(self.reservation.as_mut())
     }
 
     /// Accounts for the disk writes and memory of replacing the whole table.
-    fn refilled(&mut self) -> io::Result<()> {
+    fn account_reload(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
-        if self.table.upkeep.as_ref().is_some_and(|upkeep| upkeep.pages.is_some()) {
+        if self.table.worker.as_ref().is_some_and(|worker| worker.pages.is_some()) {
             let put = |(key, item): (&Bytes, &Item)| {
-                (table.index, Owed::Fill { key: key.clone(), raw: item.len() })
+                (table.index, DeferredWork::Fill { key: key.clone(), raw: item.len() })
             };
             // Write the table only once, even if it is restored from a snapshot and several deltas.
-            self.owed.clear();
-            self.owed.push((table.index, Owed::Afresh));
-            self.owed.extend(table.range(b"", b"").map(put));
+            self.deferred.clear();
+            self.deferred.push((table.index, DeferredWork::Reset));
+            self.deferred.extend(table.range(b"", b"").map(put));
         }
-        if let Some(live) = self.live()? {
-            live.set(0)?;
+        if let Some(reserved) = self.table_reservation()? {
+            reserved.set(0)?;
             // Grow the reservation value by value, because each value is a separate allocation.
             let mut size = 0;
             for (_, item) in table.range(b"", b"") {
                 size += item.len();
-                live.set(size)?;
+                reserved.set(size)?;
             }
-            live.set(table.size())?;
+            reserved.set(table.size())?;
         }
         Ok(())
     }
 
     /// Queues the deferred work of an applied entry. Returns the length of the key's value.
-    fn owe(&mut self, index: u64, context: &[u8], took_effect: bool) -> u64 {
-        let Some(Command::Do { act, form, key, .. }) = Command::decode(context) else { return 0 };
+    fn defer_work(&mut self, index: u64, context: &[u8], took_effect: bool) -> u64 {
+        let Some(Command::Write { action, format, key, .. }) = Command::decode(context) else {
+            return 0;
+        };
         let raw = self.table.lock().get(&key).map_or(0, |item| item.len());
-        if form != Form::Plain {
-            self.owed.push((index, Owed::Decode { raw }));
+        if format != BodyFormat::Plain {
+            self.deferred.push((index, DeferredWork::Decode { raw }));
         }
         if took_effect {
-            let change = match act {
-                Act::Delete => Owed::Remove { key },
-                Act::Put | Act::CompareAndSet { .. } => Owed::Put { key, raw },
+            let change = match action {
+                Action::Delete => DeferredWork::Remove { key },
+                Action::Put | Action::CompareAndSet { .. } => DeferredWork::Put { key, raw },
             };
-            self.owed.push((index, change));
+            self.deferred.push((index, change));
         }
         raw
     }
 }
 
-impl StateMachine for Machine {
+impl StateMachine for StoreMachine {
     fn knows(&self, context: &[u8]) -> bool {
         Command::is_known(context)
     }
@@ -269,41 +277,43 @@ impl StateMachine for Machine {
         if table.plants.session_expires_by_own_clock {
             table.expire(index, self.table.host.now());
         }
-        let Outcome { answer, said } = table.apply(index, context, data);
+        let Outcome { result, event: emitted } = table.apply(index, context, data);
         let size = table.size();
         drop(table);
-        let raw = match self.table.upkeep.is_some() {
-            true => self.owe(index, context, matches!(said, Some(StoreEvent::Done { .. }))),
+        let raw = match self.table.worker.is_some() {
+            true => {
+                self.defer_work(index, context, matches!(emitted, Some(StoreEvent::Done { .. })))
+            }
             false => data.len() as u64,
         };
-        self.weigh(raw, size);
-        if let Some(event) = said {
+        self.account_memory(raw, size);
+        if let Some(event) = emitted {
             self.table.host.emit(event);
         }
-        Bytes::copy_from_slice(&answer.encode())
+        Bytes::copy_from_slice(&result.encode())
     }
 
     fn settles(&self) -> bool {
-        self.table.upkeep.is_some()
+        self.table.worker.is_some()
     }
 
     fn settle(&mut self) -> Option<Settling> {
         if let Some(error) = self.failed.take() {
             return Some(Box::pin(async { Err(error) }));
         }
-        let upkeep = self.table.upkeep.clone()?;
-        let owed = std::mem::take(&mut self.owed);
-        (!owed.is_empty())
-            .then(|| -> Settling { Box::pin(async move { upkeep.settle(owed).await }) })
+        let worker = self.table.worker.clone()?;
+        let deferred = std::mem::take(&mut self.deferred);
+        (!deferred.is_empty())
+            .then(|| -> Settling { Box::pin(async move { worker.perform_all(deferred).await }) })
     }
 
     fn serializing(&self) -> &'static str {
-        if self.table.packs { "snapshot_pack" } else { "snapshot_serialize" }
+        if self.table.compressed { "snapshot_pack" } else { "snapshot_serialize" }
     }
 
     fn gather(&self) -> Option<Settling> {
-        let upkeep = self.table.upkeep.as_ref();
-        let pages = upkeep.and_then(|u| Some((u.pages.clone()?, u.snapshots.clone())));
+        let worker = self.table.worker.as_ref();
+        let pages = worker.and_then(|u| Some((u.pages.clone()?, u.snapshots.clone())));
         let buffers = self.table.buffers.clone();
         if pages.is_none() && !buffers.are_fresh() {
             return None;
@@ -315,7 +325,7 @@ impl StateMachine for Machine {
                 let work = Work { kind: "table_read", bytes: values.iter().sum() };
                 thread.run(work, || ()).await;
             }
-            let load = |bytes| buffers.load("snapshot", bytes);
+            let load = |bytes| buffers.reserve_text("snapshot", bytes);
             values.into_iter().map(load).collect::<io::Result<Vec<Reservation>>>().map(drop)
         }))
     }
@@ -333,15 +343,15 @@ impl StateMachine for Machine {
     fn restore(&mut self, image: Chunks) -> io::Result<()> {
         let mut table = self.table.lock();
         let memory = table.memory.take();
-        *table = Table::read(&image, table.plants).ok_or_else(not_ours)?;
+        *table = Table::read(&image, table.plants).ok_or_else(unknown_format)?;
         table.memory = memory;
         drop(table);
-        self.refilled()
+        self.account_reload()
     }
 
     fn patch(&mut self, delta: Chunks) -> io::Result<()> {
-        self.table.lock().patch(&delta).ok_or_else(not_ours)?;
-        self.refilled()
+        self.table.lock().patch(&delta).ok_or_else(unknown_format)?;
+        self.account_reload()
     }
 
     fn state_hash(&self) -> u64 {

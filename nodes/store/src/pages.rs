@@ -29,20 +29,20 @@ use crate::event::StoreEvent;
 
 const TABLE: Class = Class("table");
 /// The page size in bytes, and how much of a page holds value data.
-const PAGE: u64 = 8192;
-const ROOM: u64 = PAGE - 32;
+const PAGE_SIZE: u64 = 8192;
+const PAGE_PAYLOAD: u64 = PAGE_SIZE - 32;
 /// The journal size, in pages, that triggers a checkpoint.
-const CHECKPOINT: u64 = 1000;
+const CHECKPOINT_PAGES: u64 = 1000;
 /// The shared contents of all pages.
 static ZEROES: [u8; 1 << 20] = [0; 1 << 20];
 /// How long to wait before retrying a write to a full disk.
-const ROOM_PAUSE: Duration = Duration::from_millis(50);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The size of each read, in bytes.
-const PIECE: u64 = 4 << 20;
+const READ_SIZE: u64 = 4 << 20;
 
 /// Consecutive pages of the data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
+struct PageRun {
     first: u64,
     count: u64,
 }
@@ -50,33 +50,33 @@ struct Run {
 /// The allocation of the data file's pages to keys.
 #[derive(Debug, Default)]
 struct Layout {
-    places: BTreeMap<Bytes, Vec<Run>>,
-    free: Vec<Run>,
+    allocated: BTreeMap<Bytes, Vec<PageRun>>,
+    free: Vec<PageRun>,
     /// The number of pages in the data file.
     end: u64,
     /// The number of pages in the journal.
     journal: u64,
     /// The data file's pages that have a newer version in the journal.
-    newer: BTreeSet<u64>,
+    dirty: BTreeSet<u64>,
 }
 
 impl Layout {
     /// Returns the number of pages needed for a value of `bytes` bytes.
     fn pages(bytes: u64) -> u64 {
-        bytes.div_ceil(ROOM).max(1)
+        bytes.div_ceil(PAGE_PAYLOAD).max(1)
     }
 
     /// Allocates pages for a key's value. Returns the number of pages to write to the journal.
     fn put(&mut self, key: &Bytes, bytes: u64) -> u64 {
         let count = Layout::pages(bytes);
-        let there = self.places.get(key).map(|runs| runs.iter().map(|r| r.count).sum());
-        if there != Some(count) {
+        let current_count = self.allocated.get(key).map(|runs| runs.iter().map(|r| r.count).sum());
+        if current_count != Some(count) {
             self.free_all(key);
             let runs = self.allocate(count);
-            self.places.insert(key.clone(), runs);
+            self.allocated.insert(key.clone(), runs);
         }
-        for run in &self.places[key] {
-            self.newer.extend(run.first..run.first + run.count);
+        for run in &self.allocated[key] {
+            self.dirty.extend(run.first..run.first + run.count);
         }
         self.journal += count;
         count
@@ -85,27 +85,27 @@ impl Layout {
     /// Frees a key's pages. Returns the number of pages to write to the journal: 1, or 0 if the key
     /// does not exist.
     fn remove(&mut self, key: &Bytes) -> u64 {
-        let Some(first) = self.places.get(key).map(|runs| runs[0].first) else { return 0 };
-        self.newer.insert(first);
+        let Some(first) = self.allocated.get(key).map(|runs| runs[0].first) else { return 0 };
+        self.dirty.insert(first);
         self.free_all(key);
         self.journal += 1;
         1
     }
 
     fn free_all(&mut self, key: &Bytes) {
-        self.free.extend(self.places.remove(key).unwrap_or_default());
+        self.free.extend(self.allocated.remove(key).unwrap_or_default());
     }
 
     /// Allocates `count` pages, reusing freed pages before growing the file.
-    fn allocate(&mut self, mut count: u64) -> Vec<Run> {
+    fn allocate(&mut self, mut count: u64) -> Vec<PageRun> {
         let mut runs = Vec::new();
         while count > 0 {
             let mut run = self.free.pop().unwrap_or_else(|| {
                 self.end += count;
-                Run { first: self.end - count, count }
+                PageRun { first: self.end - count, count }
             });
             if run.count > count {
-                self.free.push(Run { first: run.first + count, count: run.count - count });
+                self.free.push(PageRun { first: run.first + count, count: run.count - count });
                 run.count = count;
             }
             count -= run.count;
@@ -115,16 +115,16 @@ impl Layout {
     }
 
     /// If the journal is full, marks it as empty and returns the pages to write to the data file.
-    fn checkpoint(&mut self) -> Option<Vec<Run>> {
-        if self.journal < CHECKPOINT {
+    fn checkpoint(&mut self) -> Option<Vec<PageRun>> {
+        if self.journal < CHECKPOINT_PAGES {
             return None;
         }
         self.journal = 0;
-        let mut runs: Vec<Run> = Vec::new();
-        for page in std::mem::take(&mut self.newer) {
+        let mut runs: Vec<PageRun> = Vec::new();
+        for page in std::mem::take(&mut self.dirty) {
             match runs.last_mut().filter(|run| run.first + run.count == page) {
                 Some(run) => run.count += 1,
-                None => runs.push(Run { first: page, count: 1 }),
+                None => runs.push(PageRun { first: page, count: 1 }),
             }
         }
         Some(runs)
@@ -133,7 +133,7 @@ impl Layout {
 
 fn zeroes(pages: u64) -> Chunks {
     let mut out = Chunks::new();
-    let mut left = pages * PAGE;
+    let mut left = pages * PAGE_SIZE;
     while left > 0 {
         let piece = left.min(ZEROES.len() as u64);
         out.push(Bytes::from_static(&ZEROES[..piece as usize]));
@@ -161,7 +161,7 @@ impl Pages {
     }
 
     /// Truncates both files.
-    pub(crate) async fn begin_afresh(&self) -> io::Result<()> {
+    pub(crate) async fn reset(&self) -> io::Result<()> {
         *self.layout.lock() = Layout::default();
         self.journal.truncate(0).await?;
         self.data.truncate(0).await
@@ -181,33 +181,35 @@ impl Pages {
 
     async fn write(&self, pages: u64) -> io::Result<()> {
         if pages > 0 {
-            self.with_room(|| async { self.journal.append(TABLE, zeroes(pages)).await.map(drop) })
-                .await?;
+            self.retry_while_disk_full(|| async {
+                self.journal.append(TABLE, zeroes(pages)).await.map(drop)
+            })
+            .await?;
         }
         let Some(runs) = self.layout.lock().checkpoint() else { return Ok(()) };
         // Retrying a failed fsync is safe here, because recovery does not use these files.
-        self.with_room(|| self.journal.sync(TABLE)).await?;
-        let extent = |run: &Run| (run.first * PAGE, zeroes(run.count));
+        self.retry_while_disk_full(|| self.journal.sync(TABLE)).await?;
+        let extent = |run: &PageRun| (run.first * PAGE_SIZE, zeroes(run.count));
         let extents = || runs.iter().map(extent).collect::<Vec<_>>();
-        self.with_room(|| self.data.write_at(TABLE, extents())).await?;
+        self.retry_while_disk_full(|| self.data.write_at(TABLE, extents())).await?;
         self.journal.truncate(0).await
     }
 
     /// Retries `attempt` while the disk is full, until the node starts shutting down.
-    async fn with_room<F>(&self, attempt: impl Fn() -> F) -> io::Result<()>
+    async fn retry_while_disk_full<F>(&self, attempt: impl Fn() -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>>,
     {
-        let mut waits = false;
+        let mut is_waiting = false;
         loop {
             match attempt().await {
                 Err(error) if host::is_full(&error) => {}
                 done => return done,
             }
-            if !std::mem::replace(&mut waits, true) {
+            if !std::mem::replace(&mut is_waiting, true) {
                 self.host.emit(StoreEvent::TableWaits);
             }
-            if self.stops_within(ROOM_PAUSE).await {
+            if self.stops_within(DISK_FULL_RETRY_DELAY).await {
                 return Ok(());
             }
         }
@@ -229,7 +231,7 @@ impl Pages {
         let mut at = 0;
         let end = self.data.len().await?;
         while at < end {
-            let piece = self.data.read_at(at, PIECE.min(end - at)).await?;
+            let piece = self.data.read_at(at, READ_SIZE.min(end - at)).await?;
             if piece.is_empty() {
                 break;
             }
@@ -244,14 +246,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn count(runs: &[Run]) -> u64 {
+    fn count(runs: &[PageRun]) -> u64 {
         runs.iter().map(|run| run.count).sum()
     }
 
     #[test]
     fn values_take_whole_pages() {
-        assert_eq!([0, 1, ROOM, ROOM + 1, 1_000_000].map(Layout::pages), [1, 1, 1, 2, 123]);
-        assert_eq!(zeroes(300).len(), 300 * PAGE);
+        assert_eq!(
+            [0, 1, PAGE_PAYLOAD, PAGE_PAYLOAD + 1, 1_000_000].map(Layout::pages),
+            [1, 1, 1, 2, 123]
+        );
+        assert_eq!(zeroes(300).len(), 300 * PAGE_SIZE);
     }
 
     #[test]
@@ -263,7 +268,7 @@ mod tests {
             assert_eq!(layout.checkpoint(), None);
         }
         layout.put(&key, 1_000_000);
-        assert_eq!(layout.checkpoint(), Some(vec![Run { first: 0, count: 123 }]));
+        assert_eq!(layout.checkpoint(), Some(vec![PageRun { first: 0, count: 123 }]));
         assert_eq!((layout.journal, layout.end), (0, 123));
     }
 
@@ -285,13 +290,13 @@ mod tests {
                     prop_assert_eq!(layout.remove(&key), u64::from(sizes.remove(&key).is_some()));
                 }
                 let mut seen = BTreeSet::new();
-                let owned = layout.places.values().flatten().chain(&layout.free);
+                let owned = layout.allocated.values().flatten().chain(&layout.free);
                 for page in owned.flat_map(|run| run.first..run.first + run.count) {
                     prop_assert!(page < layout.end && seen.insert(page), "page {}", page);
                 }
                 prop_assert_eq!(seen.len() as u64, layout.end);
                 for (key, pages) in &sizes {
-                    prop_assert_eq!(count(&layout.places[key]), *pages);
+                    prop_assert_eq!(count(&layout.allocated[key]), *pages);
                 }
             }
         }

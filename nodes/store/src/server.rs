@@ -20,20 +20,20 @@ use raft_driver::members::{Changed, Target};
 use raft_driver::{ProposeError, Raft};
 
 use crate::Config;
-use crate::batch::{Write, Writes};
+use crate::batch::{Proposer, Write};
 use crate::command::Command;
 use crate::config::Close;
 use crate::connection::{self, Limits, Outbox};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
 use crate::plants::Plants;
-use crate::proposal::{GROUP, outcome, refusal};
-use crate::wire::{Item, Reply, Request, Rule};
+use crate::proposal::{GROUP, error_reply, proposal_reply};
+use crate::wire::{Item, RejectReason, Reply, Request};
 
 /// How long to wait after a failed `accept`.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long a shutdown waits for the last replies to be sent.
-const LAST_REPLIES: Duration = Duration::from_secs(1);
+const REPLY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a store node until it is stopped or its disk fails. Call it at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
@@ -48,8 +48,8 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let listener = host.net().listen(&me.client_addr).await?;
     host.emit(StoreEvent::Serving { keys: table.lock().keys() });
     let thread = host.thread("client");
-    let weights = (&table, members.all.len() as u64 - 1);
-    let (writes, batching) = Writes::new(&host, &thread, &raft, &config.own, weights);
+    let table_and_peers = (&table, members.all.len() as u64 - 1);
+    let (writes, batching) = Proposer::new(&host, &thread, &raft, &config.own, table_and_peers);
     let batching = batching.map(|batching| thread.spawn("store_batches", batching));
     let node = Arc::new(Node {
         thread,
@@ -60,12 +60,16 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         members,
         raft,
         table,
-        open: Mutex::new(BTreeMap::new()),
+        connections: Mutex::new(BTreeMap::new()),
     });
     let accepting = node.thread.spawn("store_accept", accept(node.clone(), listener));
-    let own = &node.config.own;
-    let collecting = (!own.collect_every.is_zero()).then(|| {
-        let work = collect(node.host.clone(), own.collect_every, own.collect_above.0);
+    let settings = &node.config.own;
+    let collecting = (!settings.collect_every.is_zero()).then(|| {
+        let work = collect_garbage_periodically(
+            node.host.clone(),
+            settings.collect_every,
+            settings.collect_above.0,
+        );
         node.thread.spawn("store_collect", work)
     });
     let mut ended = pin!(node.raft.ended());
@@ -83,7 +87,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
                 node.table.close();
             }
             let outcome = ended.await;
-            if node.table.was_found_closed() { Ok(()) } else { outcome }
+            if node.table.was_used_after_close() { Ok(()) } else { outcome }
         }
     };
     batching.into_iter().chain(collecting).for_each(Task::cancel);
@@ -92,7 +96,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
 }
 
 /// Forces a garbage collection at each interval `every` if memory use exceeds `above` bytes.
-async fn collect(host: Host, every: Duration, above: u64) {
+async fn collect_garbage_periodically(host: Host, every: Duration, above: u64) {
     let memory = host.memory();
     loop {
         host.clock().sleep(every).await;
@@ -103,7 +107,7 @@ async fn collect(host: Host, every: Duration, above: u64) {
 }
 
 /// A client connection's outbox and tasks.
-struct Open {
+struct Connection {
     outbox: Outbox,
     receiving: Task,
     replying: Task,
@@ -116,16 +120,16 @@ struct Node {
     config: Config,
     members: Members,
     raft: Raft,
-    writes: Writes,
+    writes: Proposer,
     table: SharedTable,
     /// The open connections, numbered in the order in which they were accepted.
-    open: Mutex<BTreeMap<u64, Open>>,
+    connections: Mutex<BTreeMap<u64, Connection>>,
 }
 
 impl Node {
     /// Closes all connections once their last replies are sent, or after `REPLY_DRAIN_TIMEOUT`.
     async fn close(&self) {
-        let open = std::mem::take(&mut *self.open.lock());
+        let open = std::mem::take(&mut *self.connections.lock());
         let mut outboxes = Vec::new();
         let mut replying = Vec::new();
         for connection in open.into_values() {
@@ -139,7 +143,7 @@ impl Node {
                 task.join().await;
             }
         };
-        if self.host.clock().within(LAST_REPLIES, sent).await.is_none() {
+        if self.host.clock().within(REPLY_DRAIN_TIMEOUT, sent).await.is_none() {
             outboxes.iter().for_each(Outbox::close);
         }
     }
@@ -148,58 +152,58 @@ impl Node {
 async fn accept(node: Arc<Node>, listener: Listener) {
     for number in 0.. {
         match listener.accept().await {
-            Ok(conn) if node.open.lock().len() as u64 >= node.config.own.max_clients => {
+            Ok(conn) if node.connections.lock().len() as u64 >= node.config.own.max_clients => {
                 conn.split().0.abort();
             }
-            Ok(conn) => welcome(&node, number, conn),
-            Err(_) => node.host.clock().sleep(ACCEPT_PAUSE).await,
+            Ok(conn) => start_connection(&node, number, conn),
+            Err(_) => node.host.clock().sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
 
 /// Spawns the two tasks of a connection. They run on the accepting thread, so neither can finish
 /// before the connection is registered.
-fn welcome(node: &Arc<Node>, number: u64, conn: Conn) {
+fn start_connection(node: &Arc<Node>, number: u64, conn: Conn) {
     let (tx, rx) = conn.split();
     let outbox = Outbox::default();
-    let own = &node.config.own;
-    let limits = Limits { requests: own.max_requests, idle: own.idle_timeout };
+    let settings = &node.config.own;
+    let limits = Limits { requests: settings.max_requests, idle: settings.idle_timeout };
     let server = node.clone();
     let serve = move |outbox: &Outbox, id, request| serve(&server, outbox, id, request);
     let receiving = connection::receive(node.host.clone(), rx, outbox.clone(), limits, serve);
-    let replying = connection::reply(tx, outbox.clone());
+    let replying = connection::send_replies(tx, outbox.clone());
     let server = node.clone();
     let replying = async move {
-        let in_order = replying.await;
+        let closed_gracefully = replying.await;
         // Injected bug: an aborted connection keeps its slot forever, a common leak in connection
         // pools.
-        if !in_order && server.plants.place_not_freed {
+        if !closed_gracefully && server.plants.place_not_freed {
             return;
         }
-        if let Some(ended) = server.open.lock().remove(&number) {
+        if let Some(ended) = server.connections.lock().remove(&number) {
             ended.receiving.cancel();
         }
     };
     let receiving = node.thread.spawn("store_receive", receiving);
     let replying = node.thread.spawn("store_reply", replying);
-    node.open.lock().insert(number, Open { outbox, receiving, replying });
+    node.connections.lock().insert(number, Connection { outbox, receiving, replying });
 }
 
 /// Starts a request; its reply will be pushed into the outbox.
 fn serve(node: &Arc<Node>, outbox: &Outbox, id: u64, request: Request) {
-    let own = &node.config.own;
+    let settings = &node.config.own;
     match request {
-        Request::Do { value, .. } if value.len() as u64 > own.max_value.0 => {
-            outbox.push(id, Reply::Refused { rule: Rule::ValueTooLong });
+        Request::Write { value, .. } if value.len() as u64 > settings.max_value.0 => {
+            outbox.push(id, Reply::Rejected { reason: RejectReason::ValueTooLong });
         }
-        Request::Do { value, .. }
-            if node.table.buffers.take_text("request", value.len() as u64).is_err() =>
+        Request::Write { value, .. }
+            if node.table.buffers.allocate_text("request", value.len() as u64).is_err() =>
         {
             outbox.push(id, Reply::Busy);
         }
-        Request::Do { by, act, key, value } => {
+        Request::Write { origin, action, key, value } => {
             let outbox = outbox.clone();
-            node.writes.start(node.members.me, Write { outbox, id, by, act, key, value });
+            node.writes.start(node.members.me, Write { outbox, id, origin, action, key, value });
         }
         Request::Open => open_session(node, outbox, id),
         Request::Get { key } if node.plants.stale_get => {
@@ -207,20 +211,20 @@ fn serve(node: &Arc<Node>, outbox: &Outbox, id: u64, request: Request) {
         }
         Request::Get { key } => read(node, outbox, id, move |table| look_up(table, &key)),
         Request::Range { from, to, limit } => {
-            let most = own.max_range.0;
-            read(node, outbox, id, move |table| list(table, &from, &to, limit, most));
+            let max_bytes = settings.max_range.0;
+            read(node, outbox, id, move |table| list(table, &from, &to, limit, max_bytes));
         }
         Request::Transfer { to } if node.members.get(to).is_none() => {
-            outbox.push(id, Reply::Refused { rule: Rule::NoSuchMember });
+            outbox.push(id, Reply::Rejected { reason: RejectReason::NoSuchMember });
         }
         Request::Transfer { to } => transfer(node, outbox, id, to),
-        Request::Members => members(node, outbox, id),
+        Request::Members => reply_with_membership(node, outbox, id),
         Request::Addresses => {
             let addr =
                 |m: &host::Member| (m.id, Bytes::copy_from_slice(m.client_addr.0.as_bytes()));
             outbox.push(id, Reply::Addresses(node.members.all.iter().map(addr).collect()));
         }
-        Request::Change(target) => change(node, outbox, id, target),
+        Request::Change(target) => change_membership(node, outbox, id, target),
         Request::Status => {
             let table = node.table.lock();
             let index = table.index;
@@ -237,7 +241,7 @@ fn open_session(node: &Node, outbox: &Outbox, id: u64) {
     let outbox = outbox.clone();
     let open = Command::Open { limit: node.config.own.max_sessions }.encode();
     node.raft.propose_with(GROUP, &open, Bytes::new(), crc32fast::hash(b""), move |done| {
-        outbox.push(id, outcome(done));
+        outbox.push(id, proposal_reply(done));
     });
 }
 
@@ -245,12 +249,12 @@ fn read(
     node: &Node,
     outbox: &Outbox,
     id: u64,
-    look: impl FnOnce(&SharedTable) -> Reply + Send + 'static,
+    query: impl FnOnce(&SharedTable) -> Reply + Send + 'static,
 ) {
     let outbox = outbox.clone();
     let table = node.table.clone();
     node.raft.read_with(GROUP, move |outcome| {
-        outbox.push(id, outcome.map_or_else(refusal, |()| look(&table)));
+        outbox.push(id, outcome.map_or_else(error_reply, |()| query(&table)));
     });
 }
 
@@ -267,15 +271,15 @@ fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
             match outcome {
                 Ok(()) => Reply::Done { version: 0 },
                 // The transfer timed out, but may still happen.
-                Err(ProposeError::Dropped) => Reply::Lost,
-                Err(error) => refusal(error),
+                Err(ProposeError::Dropped) => Reply::OutcomeUnknown,
+                Err(error) => error_reply(error),
             },
         );
     });
 }
 
 /// Replies with the membership if this node considers itself the leader, and redirects otherwise.
-fn members(node: &Node, outbox: &Outbox, id: u64) {
+fn reply_with_membership(node: &Node, outbox: &Outbox, id: u64) {
     let leader = node.raft.leader(GROUP);
     outbox.push(
         id,
@@ -286,15 +290,15 @@ fn members(node: &Node, outbox: &Outbox, id: u64) {
     );
 }
 
-fn change(node: &Node, outbox: &Outbox, id: u64, target: Target) {
+fn change_membership(node: &Node, outbox: &Outbox, id: u64, target: Target) {
     let outbox = outbox.clone();
     node.raft.change_with(GROUP, target, move |outcome| {
         outbox.push(
             id,
             match outcome {
                 Ok(Changed::Done { index }) => Reply::Done { version: index },
-                Ok(Changed::Refused(why)) => Reply::Refused { rule: Rule::Change(why) },
-                Err(error) => refusal(error),
+                Ok(Changed::Refused(why)) => Reply::Rejected { reason: RejectReason::Change(why) },
+                Err(error) => error_reply(error),
             },
         );
     });
@@ -303,36 +307,36 @@ fn change(node: &Node, outbox: &Outbox, id: u64, target: Target) {
 fn look_up(table: &SharedTable, key: &[u8]) -> Reply {
     let found = table.lock().get(key).cloned();
     let Some(item) = found else { return Reply::Missing };
-    if table.buffers.take_text("reply", item.len()).is_err() {
+    if table.buffers.allocate_text("reply", item.len()).is_err() {
         return Reply::Busy;
     }
     match item.value() {
         Some(value) => {
             Reply::Value { version: item.version, client: item.client, op: item.op, value }
         }
-        None => Reply::Refused { rule: Rule::Unreadable },
+        None => Reply::Rejected { reason: RejectReason::Unreadable },
     }
 }
 
 /// Returns at most `limit` items and `max_bytes` bytes of a range. The first item may exceed
 /// `max_bytes`.
-fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, most: u64) -> Reply {
+fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, max_bytes: u64) -> Reply {
     let table = shared.lock();
     let mut items = Vec::new();
     let mut bytes = 0;
     for (key, item) in table.range(from, to) {
         bytes += Item::len(key, item.len());
-        if items.len() >= limit as usize || (bytes > most && !items.is_empty()) {
+        if items.len() >= limit as usize || (bytes > max_bytes && !items.is_empty()) {
             return Reply::Listing { items, more: true };
         }
-        if shared.buffers.take_text("reply", item.len()).is_err() {
+        if shared.buffers.allocate_text("reply", item.len()).is_err() {
             return Reply::Busy;
         }
         let version = item.version;
         let client = item.client;
         let op = item.op;
         let Some(value) = item.value() else {
-            return Reply::Refused { rule: Rule::Unreadable };
+            return Reply::Rejected { reason: RejectReason::Unreadable };
         };
         items.push(Item { key: key.clone(), version, client, op, value });
     }

@@ -14,37 +14,37 @@ use bytes::{BufMut, BytesMut};
 use raft_driver::rope::Numbers;
 use raft_driver::{GENESIS, chain};
 
-use crate::command::{Answer, By};
+use crate::command::{ApplyResult, Origin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Session {
     /// The sequence number of the last command; 0 before the first.
     sequence: u64,
     /// The result of the last command.
-    answer: Answer,
+    result: ApplyResult,
     /// The log index of the last entry that used this session.
-    used: u64,
+    last_used: u64,
 }
 
 impl Session {
     fn hash(&self, id: u64) -> u64 {
-        let answer = self.answer.encode();
-        let version = Numbers(&answer[1..]).u64().expect("eight bytes");
-        chain(chain(GENESIS, id, self.sequence, answer[0].into(), 1), self.used, version, 0, 0)
+        let result = self.result.encode();
+        let version = Numbers(&result[1..]).u64().expect("eight bytes");
+        chain(chain(GENESIS, id, self.sequence, result[0].into(), 1), self.last_used, version, 0, 0)
     }
 }
 
 /// How a command's sequence number compares with its session's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum SequenceCheck {
     /// The command is new.
     Next,
     /// The command repeats the last one, which had this result.
-    Last(Answer),
+    Duplicate(ApplyResult),
     /// The session has already seen a later command.
-    Older,
+    Stale,
     /// There is no such session.
-    Unknown,
+    NoSession,
 }
 
 /// The session table.
@@ -58,7 +58,7 @@ pub(crate) struct Sessions {
 }
 
 /// The encoded size of a session in a snapshot, in bytes.
-pub(crate) const LEN: usize = 24 + Answer::LEN;
+pub(crate) const LEN: usize = 24 + ApplyResult::LEN;
 
 impl Sessions {
     pub(crate) fn len(&self) -> usize {
@@ -72,14 +72,14 @@ impl Sessions {
     fn insert(&mut self, id: u64, session: Session) {
         self.remove(id);
         self.hash = self.hash.wrapping_add(session.hash(id));
-        self.by_use.insert(session.used, id);
+        self.by_use.insert(session.last_used, id);
         self.all.insert(id, session);
     }
 
     fn remove(&mut self, id: u64) {
         if let Some(old) = self.all.remove(&id) {
             self.hash = self.hash.wrapping_sub(old.hash(id));
-            self.by_use.remove(&old.used);
+            self.by_use.remove(&old.last_used);
         }
     }
 
@@ -90,7 +90,7 @@ impl Sessions {
             let (_, oldest) = self.by_use.pop_first().expect("every session is in `by_use`");
             self.remove(oldest);
         }
-        self.insert(index, Session { sequence: 0, answer: Answer::Opened, used: index });
+        self.insert(index, Session { sequence: 0, result: ApplyResult::Opened, last_used: index });
     }
 
     /// Injected bug: removes the sessions that have not been used after `index`.
@@ -100,25 +100,30 @@ impl Sessions {
     }
 
     /// Classifies a command as new, duplicate, stale or without a session.
-    pub(crate) fn standing(&self, by: &By) -> Standing {
-        match self.all.get(&by.session) {
-            None => Standing::Unknown,
-            Some(s) if by.sequence > s.sequence => Standing::Next,
-            Some(s) if by.sequence == s.sequence && s.sequence > 0 => Standing::Last(s.answer),
-            Some(_) => Standing::Older,
+    pub(crate) fn check_sequence(&self, origin: &Origin) -> SequenceCheck {
+        match self.all.get(&origin.session) {
+            None => SequenceCheck::NoSession,
+            Some(s) if origin.sequence > s.sequence => SequenceCheck::Next,
+            Some(s) if origin.sequence == s.sequence && s.sequence > 0 => {
+                SequenceCheck::Duplicate(s.result)
+            }
+            Some(_) => SequenceCheck::Stale,
         }
     }
 
     /// Marks the session as used by the entry at `index`.
     pub(crate) fn touch(&mut self, id: u64, index: u64) {
         if let Some(session) = self.all.get(&id).copied() {
-            self.insert(id, Session { used: index, ..session });
+            self.insert(id, Session { last_used: index, ..session });
         }
     }
 
     /// Stores the result of a command that was applied at `index`.
-    pub(crate) fn remember(&mut self, by: &By, answer: Answer, index: u64) {
-        self.insert(by.session, Session { sequence: by.sequence, answer, used: index });
+    pub(crate) fn record_result(&mut self, origin: &Origin, result: ApplyResult, index: u64) {
+        self.insert(
+            origin.session,
+            Session { sequence: origin.sequence, result, last_used: index },
+        );
     }
 
     /// Appends all sessions to `out`, in order of id.
@@ -126,8 +131,8 @@ impl Sessions {
         for (id, session) in &self.all {
             out.put_u64_le(*id);
             out.put_u64_le(session.sequence);
-            out.put_u64_le(session.used);
-            out.put_slice(&session.answer.encode());
+            out.put_u64_le(session.last_used);
+            out.put_slice(&session.result.encode());
         }
     }
 
@@ -140,13 +145,13 @@ impl Sessions {
         while !n.0.is_empty() {
             let id = n.u64()?;
             let sequence = n.u64()?;
-            let used = n.u64()?;
-            let answer = Answer::decode(&mut n)?;
-            let in_order = last < id && id <= used && used <= index;
-            if !in_order || sessions.by_use.contains_key(&used) {
+            let last_used = n.u64()?;
+            let result = ApplyResult::decode(&mut n)?;
+            let in_order = last < id && id <= last_used && last_used <= index;
+            if !in_order || sessions.by_use.contains_key(&last_used) {
                 return None;
             }
-            sessions.insert(id, Session { sequence, answer, used });
+            sessions.insert(id, Session { sequence, result, last_used });
             last = id;
         }
         Some(sessions)
@@ -158,21 +163,28 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn by(session: u64, sequence: u64) -> By {
-        By { session, sequence, client: 0, op: 0 }
+    fn origin(session: u64, sequence: u64) -> Origin {
+        Origin { session, sequence, client: 0, op: 0 }
     }
 
     #[test]
     fn new_duplicate_and_stale_commands_are_distinguished() {
         let mut sessions = Sessions::default();
         sessions.open(5, 10);
-        assert_eq!(sessions.standing(&by(5, 0)), Standing::Older, "sequence numbers start at 1");
-        assert_eq!(sessions.standing(&by(5, 1)), Standing::Next);
-        assert_eq!(sessions.standing(&by(6, 1)), Standing::Unknown);
-        sessions.remember(&by(5, 3), Answer::Done { version: 7 }, 7);
-        assert_eq!(sessions.standing(&by(5, 3)), Standing::Last(Answer::Done { version: 7 }));
-        assert_eq!(sessions.standing(&by(5, 2)), Standing::Older);
-        assert_eq!(sessions.standing(&by(5, 4)), Standing::Next);
+        assert_eq!(
+            sessions.check_sequence(&origin(5, 0)),
+            SequenceCheck::Stale,
+            "sequence numbers start at 1"
+        );
+        assert_eq!(sessions.check_sequence(&origin(5, 1)), SequenceCheck::Next);
+        assert_eq!(sessions.check_sequence(&origin(6, 1)), SequenceCheck::NoSession);
+        sessions.record_result(&origin(5, 3), ApplyResult::Done { version: 7 }, 7);
+        assert_eq!(
+            sessions.check_sequence(&origin(5, 3)),
+            SequenceCheck::Duplicate(ApplyResult::Done { version: 7 })
+        );
+        assert_eq!(sessions.check_sequence(&origin(5, 2)), SequenceCheck::Stale);
+        assert_eq!(sessions.check_sequence(&origin(5, 4)), SequenceCheck::Next);
     }
 
     #[test]
@@ -181,11 +193,11 @@ mod tests {
         (1..=3).for_each(|index| sessions.open(index, 3));
         sessions.touch(1, 4);
         sessions.open(5, 3);
-        let there = |sessions: &Sessions| sessions.all.keys().copied().collect::<Vec<_>>();
-        assert_eq!(there(&sessions), [1, 3, 5]);
+        let ids = |sessions: &Sessions| sessions.all.keys().copied().collect::<Vec<_>>();
+        assert_eq!(ids(&sessions), [1, 3, 5]);
         // A smaller limit evicts more than one.
         sessions.open(6, 2);
-        assert_eq!(there(&sessions), [5, 6]);
+        assert_eq!(ids(&sessions), [5, 6]);
         assert_eq!(sessions.by_use.len(), sessions.len());
     }
 
@@ -202,8 +214,8 @@ mod tests {
                     0 => sessions.open(index, limit),
                     1 => sessions.touch(id, index),
                     _ if sessions.all.contains_key(&id) => {
-                        let answer = Answer::Mismatch { version: 9 };
-                        sessions.remember(&by(id, sequence), answer, index);
+                        let result = ApplyResult::Mismatch { version: 9 };
+                        sessions.record_result(&origin(id, sequence), result, index);
                     }
                     _ => {}
                 }

@@ -16,11 +16,11 @@ use host::{Chunks, Memory, Mono};
 use raft_driver::rope::{Numbers, Reader};
 use raft_driver::{GENESIS, Image, chain};
 
-use crate::command::{Act, Answer, By, Command, MAX_KEY};
-use crate::encoding::{self, Form};
+use crate::command::{Action, ApplyResult, Command, MAX_KEY, Origin};
+use crate::encoding::{self, BodyFormat};
 use crate::event::StoreEvent;
 use crate::plants::Plants;
-use crate::session::{self, Sessions, Standing};
+use crate::session::{self, SequenceCheck, Sessions};
 
 mod delta;
 
@@ -28,9 +28,9 @@ mod delta;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item {
     /// The raw value, or its LZ4 block.
-    kept: Bytes,
+    stored: Bytes,
     /// The decompressed length if `stored` is an LZ4 block, and otherwise 0.
-    packed: u32,
+    decompressed_len: u32,
     /// The CRC of `stored`.
     crc: u32,
     /// The log index of the command that wrote the value.
@@ -42,42 +42,46 @@ pub(crate) struct Item {
 impl Item {
     /// The value's uncompressed length.
     pub(crate) fn len(&self) -> u64 {
-        if self.packed > 0 { u64::from(self.packed) } else { self.kept.len() as u64 }
+        if self.decompressed_len > 0 {
+            u64::from(self.decompressed_len)
+        } else {
+            self.stored.len() as u64
+        }
     }
 
     /// Returns the value, or `None` if it fails to decompress.
     pub(crate) fn value(&self) -> Option<Bytes> {
-        match self.packed {
-            0 => Some(self.kept.clone()),
-            raw => encoding::unpack(&self.kept, raw),
+        match self.decompressed_len {
+            0 => Some(self.stored.clone()),
+            raw => encoding::decompress(&self.stored, raw),
         }
     }
 
     /// Returns the item's size in a snapshot, given a key of `key_len` bytes.
-    fn stored(&self, key: usize) -> u64 {
-        let length = if self.packed > 0 { PACKED_HEAD } else { 0 };
-        (ITEM_HEAD + length + key + self.kept.len()) as u64
+    fn snapshot_size(&self, key_len: usize) -> u64 {
+        let length = if self.decompressed_len > 0 { COMPRESSED_HEADER_LEN } else { 0 };
+        (ITEM_HEADER_LEN + length + key_len + self.stored.len()) as u64
     }
 }
 
 fn item_hash(key: &[u8], item: &Item) -> u64 {
-    let named = chain(GENESIS, item.version, key.len() as u64, crc32fast::hash(key), item.crc);
-    chain(named, item.client, item.op, item.kept.len() as u32, item.packed)
+    let key_hash = chain(GENESIS, item.version, key.len() as u64, crc32fast::hash(key), item.crc);
+    chain(key_hash, item.client, item.op, item.stored.len() as u32, item.decompressed_len)
 }
 
 /// Injected bug: how long a session may be idle, by the node's local clock.
-const IDLE: Duration = Duration::from_millis(500);
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The result of applying an entry, and the event to emit for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
-    pub(crate) answer: Answer,
-    pub(crate) said: Option<StoreEvent>,
+    pub(crate) result: ApplyResult,
+    pub(crate) event: Option<StoreEvent>,
 }
 
 impl Outcome {
-    fn quiet(answer: Answer) -> Outcome {
-        Outcome { answer, said: None }
+    fn without_event(result: ApplyResult) -> Outcome {
+        Outcome { result, event: None }
     }
 }
 
@@ -106,22 +110,24 @@ pub(crate) struct Table {
 /// never that large.
 const FORMAT: u64 = 0;
 /// The sizes in bytes of the snapshot header, and of the header before each item's key.
-const HEAD: u64 = 24;
-const ITEM_HEAD: usize = 36;
+const HEADER_LEN: u64 = 24;
+const ITEM_HEADER_LEN: usize = 36;
 /// A flag in the key length: the value is compressed, and its decompressed length precedes the key.
-const PACKED: u32 = 1 << 31;
-const PACKED_HEAD: usize = 4;
+const COMPRESSED_FLAG: u32 = 1 << 31;
+const COMPRESSED_HEADER_LEN: usize = 4;
 
 /// Returns the bytes to store for a command's body, and their decompressed length (0 if not
 /// compressed). Returns `None` if the body does not match its declared format.
-fn kept(form: Form, body: &Bytes, memory: Option<&Memory>) -> Option<(Bytes, u32)> {
-    match form {
-        Form::Plain => Some((body.clone(), 0)),
-        Form::Text => {
-            let value = encoding::from_text(body)?;
+fn stored_form(format: BodyFormat, body: &Bytes, memory: Option<&Memory>) -> Option<(Bytes, u32)> {
+    match format {
+        BodyFormat::Plain => Some((body.clone(), 0)),
+        BodyFormat::Base64 => {
+            let value = encoding::from_base64(body)?;
             Some((memory.map_or(value.clone(), |memory| memory.share(value)), 0))
         }
-        Form::Block { raw } => encoding::is_plausible(body.len(), raw).then(|| (body.clone(), raw)),
+        BodyFormat::Lz4 { raw } => {
+            encoding::is_plausible(body.len(), raw).then(|| (body.clone(), raw))
+        }
     }
 }
 
@@ -135,7 +141,8 @@ impl Table {
     pub(crate) fn fill(&mut self, count: u64, value: &Bytes) {
         let crc = crc32fast::hash(value);
         for op in 0..count {
-            let item = Item { kept: value.clone(), packed: 0, crc, version: 1, client: 0, op };
+            let item =
+                Item { stored: value.clone(), decompressed_len: 0, crc, version: 1, client: 0, op };
             self.insert(Bytes::from(format!("!{op}")), item);
         }
     }
@@ -173,36 +180,47 @@ impl Table {
         match Command::decode(context).expect("the Raft driver only applies known commands") {
             Command::Open { limit } => {
                 self.sessions.open(index, limit);
-                Outcome::quiet(Answer::Opened)
+                Outcome::without_event(ApplyResult::Opened)
             }
-            Command::Do { by, act, form, crc, key } => {
-                let standing = self.sessions.standing(&by);
-                match standing {
-                    Standing::Last(answer) if !self.plants.session_forgotten => {
-                        self.sessions.touch(by.session, index);
-                        let session = by.session;
-                        let op = by.sequence;
-                        let said = Some(StoreEvent::Repeated { session, op, index });
-                        return Outcome { answer, said };
+            Command::Write { origin, action, format, crc, key } => {
+                let check = self.sessions.check_sequence(&origin);
+                match check {
+                    SequenceCheck::Duplicate(result) if !self.plants.session_forgotten => {
+                        self.sessions.touch(origin.session, index);
+                        let session = origin.session;
+                        let op = origin.sequence;
+                        let event = Some(StoreEvent::Repeated { session, op, index });
+                        return Outcome { result, event };
                     }
-                    Standing::Older => {
-                        self.sessions.touch(by.session, index);
-                        return Outcome::quiet(Answer::Stale);
+                    SequenceCheck::Stale => {
+                        self.sessions.touch(origin.session, index);
+                        return Outcome::without_event(ApplyResult::Stale);
                     }
                     // With the injected bug, a restored table has no sessions and could serve no
                     // client unless it accepted unknown ones. Accepting them is what hides the bug.
-                    Standing::Unknown if !self.plants.session_not_in_snapshot => {
-                        return Outcome::quiet(Answer::NoSession);
+                    SequenceCheck::NoSession if !self.plants.session_not_in_snapshot => {
+                        return Outcome::without_event(ApplyResult::NoSession);
                     }
-                    Standing::Next | Standing::Last(_) | Standing::Unknown => {}
+                    SequenceCheck::Next
+                    | SequenceCheck::Duplicate(_)
+                    | SequenceCheck::NoSession => {}
                 }
                 // Every node has the same bytes at this index, so all of them reject the command.
-                let Some((kept, packed)) = kept(form, value, self.memory.as_ref()) else {
-                    return Outcome::quiet(Answer::Refused);
+                let Some((stored, decompressed_len)) =
+                    stored_form(format, value, self.memory.as_ref())
+                else {
+                    return Outcome::without_event(ApplyResult::Malformed);
                 };
-                let item = Item { kept, packed, crc, version: index, client: by.client, op: by.op };
-                let outcome = self.act(by, act, key, item);
-                self.sessions.remember(&by, outcome.answer, index);
+                let item = Item {
+                    stored,
+                    decompressed_len,
+                    crc,
+                    version: index,
+                    client: origin.client,
+                    op: origin.op,
+                };
+                let outcome = self.apply_action(origin, action, key, item);
+                self.sessions.record_result(&origin, outcome.result, index);
                 outcome
             }
         }
@@ -213,67 +231,67 @@ impl Table {
     /// leases in etcd, and of sessions in ZooKeeper.
     pub(crate) fn expire(&mut self, index: u64, now: Mono) {
         self.applied.push_back((index, now));
-        while self.applied.front().is_some_and(|(_, at)| now.since(*at) > IDLE) {
+        while self.applied.front().is_some_and(|(_, at)| now.since(*at) > SESSION_IDLE_TIMEOUT) {
             let (index, _) = self.applied.pop_front().expect("checked by the loop condition");
             self.sessions.expire(index);
         }
     }
 
-    fn act(&mut self, by: By, act: Act, key: Bytes, item: Item) -> Outcome {
+    fn apply_action(&mut self, origin: Origin, action: Action, key: Bytes, item: Item) -> Outcome {
         let version = self.items.get(&key).map_or(0, |item| item.version);
-        let mismatch = matches!(act, Act::CompareAndSet { expected } if expected != version);
+        let mismatch = matches!(action, Action::CompareAndSet { expected } if expected != version);
         if mismatch && !self.plants.cas_blind {
-            return Outcome::quiet(Answer::Mismatch { version });
+            return Outcome::without_event(ApplyResult::Mismatch { version });
         }
-        if act != Act::Delete || !self.plants.delete_forgotten {
+        if action != Action::Delete || !self.plants.delete_forgotten {
             self.remove(&key);
         }
         let index = item.version;
-        if act != Act::Delete {
+        if action != Action::Delete {
             self.removed.remove(&key);
             self.insert(key, item);
         } else if version > 0 {
             self.removed.insert(key, index);
         }
-        let said = StoreEvent::Done { session: by.session, op: by.sequence, index };
-        Outcome { answer: Answer::Done { version: index }, said: Some(said) }
+        let event = StoreEvent::Done { session: origin.session, op: origin.sequence, index };
+        Outcome { result: ApplyResult::Done { version: index }, event: Some(event) }
     }
 
     fn remove(&mut self, key: &Bytes) {
         if let Some(old) = self.items.remove(key) {
             self.hash = self.hash.wrapping_sub(item_hash(key, &old));
-            self.bytes -= old.stored(key.len());
+            self.bytes -= old.snapshot_size(key.len());
         }
     }
 
     /// Inserts a key that must not exist yet.
     fn insert(&mut self, key: Bytes, item: Item) {
         self.hash = self.hash.wrapping_add(item_hash(&key, &item));
-        self.bytes += item.stored(key.len());
+        self.bytes += item.snapshot_size(key.len());
         let before = self.items.insert(key, item);
         assert!(before.is_none(), "a key must be removed before it is inserted again");
     }
 
     /// The number of sessions included in a snapshot.
-    fn kept_sessions(&self) -> usize {
+    fn snapshot_session_count(&self) -> usize {
         if self.plants.session_not_in_snapshot { 0 } else { self.sessions.len() }
     }
 
     pub(crate) fn size(&self) -> u64 {
-        HEAD + self.bytes + (self.kept_sessions() * session::LEN) as u64
+        HEADER_LEN + self.bytes + (self.snapshot_session_count() * session::LEN) as u64
     }
 
     pub(crate) fn image(&self) -> Image {
         let mut image = Image::new();
-        let mut flat = BytesMut::new();
-        flat.put_u64_le(self.items.len() as u64);
-        flat.put_u64_le(self.index);
-        flat.put_u64_le(self.kept_sessions() as u64);
-        if self.kept_sessions() > 0 {
-            self.sessions.encode(&mut flat);
+        let mut buffer = BytesMut::new();
+        buffer.put_u64_le(self.items.len() as u64);
+        buffer.put_u64_le(self.index);
+        buffer.put_u64_le(self.snapshot_session_count() as u64);
+        if self.snapshot_session_count() > 0 {
+            self.sessions.encode(&mut buffer);
         }
-        self.items.iter().for_each(|(key, item)| put_item(&mut image, &mut flat, key, item));
-        image.push(flat.freeze());
+        self.items.iter().for_each(|(key, item)| put_item(&mut image, &mut buffer, key, item));
+        image.push(buffer.freeze());
         image
     }
 
@@ -281,9 +299,9 @@ impl Table {
     /// be strictly increasing, because a duplicate key would be ambiguous.
     pub(crate) fn read(image: &Chunks, plants: Plants) -> Option<Table> {
         let mut reader = Reader::new(image);
-        let head = reader.take(HEAD)?;
+        let head = reader.take(HEADER_LEN)?;
         let mut n = Numbers(&head);
-        let count = items(n.u64()?)?;
+        let count = item_count(n.u64()?)?;
         let index = n.u64()?;
         let sessions = n.u64()?;
         let sessions = reader.take(sessions.checked_mul(session::LEN as u64)?)?;
@@ -302,51 +320,52 @@ impl Table {
 
 /// Returns the item count from an image's first word, or `None` if that word specifies another
 /// format.
-fn items(first: u64) -> Option<u64> {
+fn item_count(first: u64) -> Option<u64> {
     (first >> 56 == FORMAT).then_some(first)
 }
 
 /// Appends an item to `image`. `buffer` holds bytes that have not been pushed to the image yet.
-fn put_item(image: &mut Image, flat: &mut BytesMut, key: &Bytes, item: &Item) {
-    let flag = if item.packed > 0 { PACKED } else { 0 };
-    flat.put_u32_le(key.len() as u32 | flag);
-    flat.put_u32_le(item.kept.len() as u32);
-    flat.put_u32_le(item.crc);
-    flat.put_u64_le(item.version);
-    flat.put_u64_le(item.client);
-    flat.put_u64_le(item.op);
-    if item.packed > 0 {
-        flat.put_u32_le(item.packed);
+fn put_item(image: &mut Image, buffer: &mut BytesMut, key: &Bytes, item: &Item) {
+    let flag = if item.decompressed_len > 0 { COMPRESSED_FLAG } else { 0 };
+    buffer.put_u32_le(key.len() as u32 | flag);
+    buffer.put_u32_le(item.stored.len() as u32);
+    buffer.put_u32_le(item.crc);
+    buffer.put_u64_le(item.version);
+    buffer.put_u64_le(item.client);
+    buffer.put_u64_le(item.op);
+    if item.decompressed_len > 0 {
+        buffer.put_u32_le(item.decompressed_len);
     }
-    flat.put_slice(key);
-    image.push(flat.split().freeze());
-    image.push_summed(item.kept.clone(), item.crc);
+    buffer.put_slice(key);
+    image.push(buffer.split().freeze());
+    image.push_summed(item.stored.clone(), item.crc);
 }
 
 /// Reads the next item of an image. Returns `None` if it is malformed or its version is not in
 /// `versions`.
 fn take_item(reader: &mut Reader<'_>, versions: RangeInclusive<u64>) -> Option<(Bytes, Item)> {
-    let head = reader.take(ITEM_HEAD as u64)?;
+    let head = reader.take(ITEM_HEADER_LEN as u64)?;
     let mut n = Numbers(&head);
     let key_len = n.u32()?;
-    let kept_len = n.u32()?;
+    let stored_len = n.u32()?;
     let crc = n.u32()?;
     let version = n.u64()?;
     let client = n.u64()?;
     let op = n.u64()?;
-    let packed = match key_len & PACKED {
+    let decompressed_len = match key_len & COMPRESSED_FLAG {
         0 => 0,
-        _ => Numbers(&reader.take(PACKED_HEAD as u64)?).u32()?,
+        _ => Numbers(&reader.take(COMPRESSED_HEADER_LEN as u64)?).u32()?,
     };
-    let key = reader.take(u64::from(key_len & !PACKED))?;
-    let kept = reader.take(u64::from(kept_len))?;
-    let holds = key_len & PACKED == 0 || encoding::is_plausible(kept.len(), packed);
-    if !holds || key.len() > MAX_KEY || !versions.contains(&version) {
+    let key = reader.take(u64::from(key_len & !COMPRESSED_FLAG))?;
+    let stored = reader.take(u64::from(stored_len))?;
+    let is_valid =
+        key_len & COMPRESSED_FLAG == 0 || encoding::is_plausible(stored.len(), decompressed_len);
+    if !is_valid || key.len() > MAX_KEY || !versions.contains(&version) {
         return None;
     }
     // Copy the key, so that it does not keep the whole snapshot buffer alive.
     let key = Bytes::copy_from_slice(&key);
-    Some((key, Item { kept, packed, crc, version, client, op }))
+    Some((key, Item { stored, decompressed_len, crc, version, client, op }))
 }
 
 #[cfg(test)]

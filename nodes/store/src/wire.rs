@@ -28,7 +28,7 @@ use host::Chunks;
 use raft_driver::members::{Membership, Refusal, Target};
 use raft_driver::rope::{Numbers, Reader};
 
-use crate::command::{Act, By, MAX_KEY};
+use crate::command::{Action, MAX_KEY, Origin};
 
 /// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +36,9 @@ pub(crate) enum Request {
     /// Open a session.
     Open,
     /// Put, delete or compare-and-set. A delete has an empty value.
-    Do {
-        by: By,
-        act: Act,
+    Write {
+        origin: Origin,
+        action: Action,
         key: Bytes,
         value: Bytes,
     },
@@ -83,56 +83,61 @@ pub struct Item {
 pub(crate) const MAX_IDS: usize = 1000;
 
 /// The encoded size of an item in bytes, excluding its key and value.
-const ITEM_HEAD: u64 = 30;
+const ITEM_HEADER_LEN: u64 = 30;
 
 impl Item {
     /// Returns the encoded size of an item whose value has `value` bytes.
     pub(crate) fn len(key: &[u8], value: u64) -> u64 {
-        ITEM_HEAD + key.len() as u64 + value
+        ITEM_HEADER_LEN + key.len() as u64 + value
     }
 }
 
 /// Why a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rule {
+pub(crate) enum RejectReason {
     /// The value is longer than the node's `max_value`.
     ValueTooLong,
     /// The request names a member that does not exist.
     NoSuchMember,
     /// The state machine could not decode the command.
-    NoCommand,
+    Malformed,
     /// The stored value fails to decompress.
     Unreadable,
     /// A membership change was rejected or abandoned.
     Change(Refusal),
 }
 
-impl Rule {
-    const ALL: [Rule; 10] = [
-        Rule::ValueTooLong,
-        Rule::NoSuchMember,
-        Rule::NoCommand,
-        Rule::Change(Refusal::Pending),
-        Rule::Change(Refusal::NoVoter),
-        Rule::Change(Refusal::Twice),
-        Rule::Change(Refusal::Stranger),
-        Rule::Change(Refusal::Behind),
-        Rule::Change(Refusal::Moved),
-        Rule::Unreadable,
+impl RejectReason {
+    const ALL: [RejectReason; 10] = [
+        RejectReason::ValueTooLong,
+        RejectReason::NoSuchMember,
+        RejectReason::Malformed,
+        RejectReason::Change(Refusal::Pending),
+        RejectReason::Change(Refusal::NoVoter),
+        RejectReason::Change(Refusal::Twice),
+        RejectReason::Change(Refusal::Stranger),
+        RejectReason::Change(Refusal::Behind),
+        RejectReason::Change(Refusal::Moved),
+        RejectReason::Unreadable,
     ];
 
     fn code(self) -> u8 {
-        Rule::ALL.iter().position(|rule| *rule == self).expect("every reason is in `ALL`") as u8
+        RejectReason::ALL
+            .iter()
+            .position(|reason| *reason == self)
+            .expect("every reason is in `ALL`") as u8
     }
 
     /// The message for users.
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Rule::ValueTooLong => "refused: the value is longer than the node's `max_value`",
-            Rule::NoSuchMember => "refused: there is no such member",
-            Rule::NoCommand => "refused: the command is malformed",
-            Rule::Unreadable => "refused: the stored value cannot be decompressed",
-            Rule::Change(why) => why.text(),
+            RejectReason::ValueTooLong => {
+                "refused: the value is longer than the node's `max_value`"
+            }
+            RejectReason::NoSuchMember => "refused: there is no such member",
+            RejectReason::Malformed => "refused: the command is malformed",
+            RejectReason::Unreadable => "refused: the stored value cannot be decompressed",
+            RejectReason::Change(why) => why.text(),
         }
     }
 }
@@ -157,11 +162,11 @@ pub(crate) enum Reply {
     /// The request had no effect; retry later.
     Busy,
     /// The request was rejected, and had no effect.
-    Refused {
-        rule: Rule,
+    Rejected {
+        reason: RejectReason,
     },
     /// The request may or may not take effect.
-    Lost,
+    OutcomeUnknown,
     Status {
         /// The id of the replying member.
         me: u64,
@@ -202,14 +207,14 @@ pub(crate) fn encode_request(id: u64, request: &Request) -> Chunks {
     };
     match request {
         Request::Open => head(4),
-        Request::Do { by, act, key, value } => {
-            head(match act {
-                Act::Put => 1,
-                Act::Delete => 5,
-                Act::CompareAndSet { .. } => 6,
+        Request::Write { origin, action, key, value } => {
+            head(match action {
+                Action::Put => 1,
+                Action::Delete => 5,
+                Action::CompareAndSet { .. } => 6,
             });
-            by.encode(&mut out);
-            if let Act::CompareAndSet { expected } = act {
+            origin.encode(&mut out);
+            if let Action::CompareAndSet { expected } = action {
                 out.put_u64_le(*expected);
             }
             put_key(&mut out, key);
@@ -267,15 +272,15 @@ fn put_key(out: &mut Vec<u8>, key: &[u8]) {
 }
 
 /// The size of the leading CRC-32 in bytes.
-const SUM: usize = 4;
+const CRC_LEN: usize = 4;
 
 /// Builds a frame from `head` and `rest`, and writes the CRC into the bytes reserved at the start
 /// of `head`.
 fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
-    let mut sum = crc32fast::Hasher::new();
-    sum.update(&head[SUM..]);
-    rest.iter().for_each(|part| host::crc::add(&mut sum, part));
-    head[..SUM].copy_from_slice(&sum.finalize().to_le_bytes());
+    let mut crc = crc32fast::Hasher::new();
+    crc.update(&head[CRC_LEN..]);
+    rest.iter().for_each(|part| host::crc::add(&mut crc, part));
+    head[..CRC_LEN].copy_from_slice(&crc.finalize().to_le_bytes());
     let mut frame = Chunks::from(head);
     rest.iter().for_each(|part| frame.push(part.clone()));
     frame
@@ -284,19 +289,19 @@ fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
 /// Verifies the CRC, and returns a reader for the rest of the frame.
 fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     let mut reader = Reader::new(frame);
-    let expected = Numbers(&reader.array::<SUM>()?).u32()?;
-    let mut sum = crc32fast::Hasher::new();
-    let mut skip = SUM;
+    let expected = Numbers(&reader.array::<CRC_LEN>()?).u32()?;
+    let mut crc = crc32fast::Hasher::new();
+    let mut skip = CRC_LEN;
     for part in frame.parts() {
         let here = skip.min(part.len());
         if here == 0 {
-            host::crc::add(&mut sum, part)
+            host::crc::add(&mut crc, part)
         } else {
-            sum.update(&part[here..])
+            crc.update(&part[here..])
         }
         skip -= here;
     }
-    (sum.finalize() == expected).then_some(reader)
+    (crc.finalize() == expected).then_some(reader)
 }
 
 /// Encodes a reply as a frame.
@@ -317,11 +322,11 @@ pub(crate) fn encode_reply(id: u64, reply: &Reply) -> Chunks {
         Reply::Missing => head(3, &[]),
         Reply::Redirect { leader } => head(4, &[*leader]),
         Reply::Busy => head(5, &[]),
-        Reply::Refused { rule } => {
+        Reply::Rejected { reason } => {
             head(6, &[]);
-            out.put_u8(rule.code());
+            out.put_u8(reason.code());
         }
-        Reply::Lost => head(7, &[]),
+        Reply::OutcomeUnknown => head(7, &[]),
         Reply::Status { me, leader, index, hash, keys } => {
             head(8, &[*me, *leader, *index, *hash, *keys]);
         }
@@ -354,7 +359,7 @@ fn with_items(mut head: Vec<u8>, items: &[Item]) -> Chunks {
     head.put_u32_le(items.len() as u32);
     let mut rest = Vec::with_capacity(2 * items.len());
     for item in items {
-        let mut out = Vec::with_capacity(ITEM_HEAD as usize + item.key.len());
+        let mut out = Vec::with_capacity(ITEM_HEADER_LEN as usize + item.key.len());
         out.put_u64_le(item.version);
         out.put_u64_le(item.client);
         out.put_u64_le(item.op);
@@ -369,7 +374,7 @@ fn with_items(mut head: Vec<u8>, items: &[Item]) -> Chunks {
 /// Decodes a request and its id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
     let mut reader = unseal(frame)?;
-    let (kind, id) = head(&mut reader)?;
+    let (kind, id) = take_header(&mut reader)?;
     let request = match kind {
         1 | 5 | 6 => take_command(kind, &mut reader)?,
         2 => Request::Get { key: take_key(&mut reader)? },
@@ -399,19 +404,19 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
 }
 
 fn take_command(kind: u8, reader: &mut Reader<'_>) -> Option<Request> {
-    let by = By::decode(&mut Numbers(&reader.array::<{ By::LEN }>()?))?;
-    let act = match kind {
-        1 => Act::Put,
-        5 => Act::Delete,
-        _ => Act::CompareAndSet { expected: Numbers(&reader.array::<8>()?).u64()? },
+    let origin = Origin::decode(&mut Numbers(&reader.array::<{ Origin::LEN }>()?))?;
+    let action = match kind {
+        1 => Action::Put,
+        5 => Action::Delete,
+        _ => Action::CompareAndSet { expected: Numbers(&reader.array::<8>()?).u64()? },
     };
     let key = take_key(reader)?;
     // A delete has no value, so bytes after its key make the frame invalid.
-    let value = reader.take(if act == Act::Delete { 0 } else { reader.left() })?;
-    Some(Request::Do { by, act, key, value })
+    let value = reader.take(if action == Action::Delete { 0 } else { reader.left() })?;
+    Some(Request::Write { origin, action, key, value })
 }
 
-fn head(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
+fn take_header(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
     let head = reader.array::<9>()?;
     let mut n = Numbers(&head);
     Some((n.u8()?, n.u64()?))
@@ -429,7 +434,7 @@ fn take_key(reader: &mut Reader<'_>) -> Option<Bytes> {
 /// Decodes a reply and its request id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
     let mut reader = unseal(frame)?;
-    let (kind, id) = head(&mut reader)?;
+    let (kind, id) = take_header(&mut reader)?;
     let count = match kind {
         1 | 4 | 9 | 12 | 14 => 1,
         2 => 3,
@@ -452,9 +457,9 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
         5 => Reply::Busy,
         6 => {
             let code = reader.array::<1>()?[0];
-            Reply::Refused { rule: *Rule::ALL.get(usize::from(code))? }
+            Reply::Rejected { reason: *RejectReason::ALL.get(usize::from(code))? }
         }
-        7 => Reply::Lost,
+        7 => Reply::OutcomeUnknown,
         8 => Reply::Status {
             me: next()?,
             leader: next()?,
@@ -495,7 +500,7 @@ fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
     // out.
     let mut items = Vec::new();
     for _ in 0..count {
-        let head = reader.take(ITEM_HEAD - 2)?;
+        let head = reader.take(ITEM_HEADER_LEN - 2)?;
         let mut n = Numbers(&head);
         let version = n.u64()?;
         let client = n.u64()?;

@@ -1,7 +1,7 @@
 //! Round-trip and malformed-input tests of the wire protocol.
 
 use super::*;
-use crate::command::tests::{act, by};
+use crate::command::tests::{any_action, any_origin};
 use proptest::prelude::*;
 
 fn bytes(max: usize) -> impl Strategy<Value = Bytes> {
@@ -10,10 +10,12 @@ fn bytes(max: usize) -> impl Strategy<Value = Bytes> {
 
 fn request() -> impl Strategy<Value = Request> {
     prop_oneof![
-        (by(), act(), bytes(40), bytes(2000)).prop_map(|(by, act, key, value)| {
-            let value = if act == Act::Delete { Bytes::new() } else { value };
-            Request::Do { by, act, key, value }
-        }),
+        (any_origin(), any_action(), bytes(40), bytes(2000)).prop_map(
+            |(origin, action, key, value)| {
+                let value = if action == Action::Delete { Bytes::new() } else { value };
+                Request::Write { origin, action, key, value }
+            }
+        ),
         bytes(40).prop_map(|key| Request::Get { key }),
         (bytes(40), bytes(40), any::<u32>()).prop_map(|(from, to, limit)| Request::Range {
             from,
@@ -55,8 +57,8 @@ fn reply() -> impl Strategy<Value = Reply> {
         Just(Reply::Missing),
         n().prop_map(|leader| Reply::Redirect { leader }),
         Just(Reply::Busy),
-        prop::sample::select(&Rule::ALL).prop_map(|rule| Reply::Refused { rule }),
-        Just(Reply::Lost),
+        prop::sample::select(&RejectReason::ALL).prop_map(|reason| Reply::Rejected { reason }),
+        Just(Reply::OutcomeUnknown),
         any::<[u64; 5]>().prop_map(|[me, leader, index, hash, keys]| Reply::Status {
             me,
             leader,
@@ -94,7 +96,7 @@ proptest! {
         kind in 0u8..17,
         rest in prop::collection::vec(any::<u8>(), 0..150),
     ) {
-        let frame = seal([vec![0; SUM], vec![kind], rest].concat(), &[]);
+        let frame = seal([vec![0; CRC_LEN], vec![kind], rest].concat(), &[]);
         let _ = decode_request(&frame);
         let _ = decode_reply(&frame);
     }
@@ -117,14 +119,14 @@ proptest! {
         at in any::<prop::sample::Index>(),
         flip in 1u8..,
     ) {
-        let damage = |frame: Chunks| {
+        let corrupt = |frame: Chunks| {
             let mut bytes = frame.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
             Chunks::from(bytes)
         };
-        prop_assert_eq!(decode_request(&damage(encode_request(1, &request))), None);
-        prop_assert_eq!(decode_reply(&damage(encode_reply(1, &reply))), None);
+        prop_assert_eq!(decode_request(&corrupt(encode_request(1, &request))), None);
+        prop_assert_eq!(decode_reply(&corrupt(encode_reply(1, &reply))), None);
     }
 }
 

@@ -11,41 +11,41 @@ use bytes::Bytes;
 use host::Members;
 use host::real::Machine;
 use raft_driver::{StateMachine, Stateless};
-use store::client::{Client, Found, Item, Listing, Outcome};
+use store::client::{Client, GetResult, Item, Listing, Outcome};
 
-use crate::nodes::{Node, WITHIN, boot, config, folder, members};
+use crate::nodes::{Node, TIMEOUT, boot, config, members, temp_dir};
 
 /// A single-node cluster, and a separate machine for its clients.
-struct Bench {
+struct Fixture {
     node: Node,
-    outside: Machine,
+    client_machine: Machine,
     members: Members,
     dir: PathBuf,
 }
 
-impl Bench {
-    fn new(name: &str, settings: &[(&str, &str)]) -> Bench {
-        let dir = folder(name);
+impl Fixture {
+    fn new(name: &str, settings: &[(&str, &str)]) -> Fixture {
+        let dir = temp_dir(name);
         let members = members(1);
         let node = boot(&members, 1, &dir, &config(settings));
-        let outside = Machine::builder("client", dir.join("client")).start().unwrap();
-        Bench { node, outside, members, dir }
+        let client_machine = Machine::builder("client", dir.join("client")).start().unwrap();
+        Fixture { node, client_machine, members, dir }
     }
 
     fn client(&self, id: u64) -> Client {
-        Client::new(self.outside.host(), self.members.clone(), id)
+        Client::new(self.client_machine.host(), self.members.clone(), id)
     }
 
     /// Opens a plain TCP connection to the node, bypassing the client library.
-    fn raw(&self) -> TcpStream {
+    fn connect_raw(&self) -> TcpStream {
         let conn = TcpStream::connect(&self.members.all[0].client_addr.0).unwrap();
-        conn.set_read_timeout(Some(WITHIN)).unwrap();
+        conn.set_read_timeout(Some(TIMEOUT)).unwrap();
         conn
     }
 
-    fn end(self) {
+    fn shutdown(self) {
         block_on(self.node.stop());
-        self.outside.shutdown();
+        self.client_machine.shutdown();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
@@ -62,7 +62,7 @@ fn version(outcome: Outcome) -> u64 {
 }
 
 /// Returns whether the peer has closed or reset the connection.
-fn is_over(conn: &mut TcpStream) -> bool {
+fn is_closed(conn: &mut TcpStream) -> bool {
     match conn.read(&mut [0; 64]) {
         Ok(n) => n == 0,
         Err(why) => why.kind() == std::io::ErrorKind::ConnectionReset,
@@ -71,25 +71,25 @@ fn is_over(conn: &mut TcpStream) -> bool {
 
 #[test]
 fn every_command_works() {
-    let bench = Bench::new("commands", &[("max_range", "1KB")]);
-    let mut client = bench.client(7);
+    let fixture = Fixture::new("commands", &[("max_range", "1KB")]);
+    let mut client = fixture.client(7);
     block_on(async {
         let value = |fill: u8| Bytes::from(vec![fill; 400]);
         for (op, key) in ["a", "b", "c", "d"].into_iter().enumerate() {
-            version(client.put(key.as_bytes(), op as u64, value(op as u8), WITHIN).await);
+            version(client.put(key.as_bytes(), op as u64, value(op as u8), TIMEOUT).await);
         }
-        let found = client.get(b"b", WITHIN).await;
-        let Found::Value { version: b, client: 7, op: 1, value: read } = found else {
+        let found = client.get(b"b", TIMEOUT).await;
+        let GetResult::Value { version: b, client: 7, op: 1, value: read } = found else {
             panic!("{found:?}")
         };
         assert_eq!(read, value(1));
-        let wrong = client.compare_and_set(b"b", 4, b + 1, value(4), WITHIN).await;
+        let wrong = client.compare_and_set(b"b", 4, b + 1, value(4), TIMEOUT).await;
         assert_eq!(wrong, Outcome::Mismatch { version: b });
-        let newer = version(client.compare_and_set(b"b", 5, b, value(5), WITHIN).await);
+        let newer = version(client.compare_and_set(b"b", 5, b, value(5), TIMEOUT).await);
         assert!(newer > b);
-        let fresh = version(client.compare_and_set(b"e", 6, 0, value(6), WITHIN).await);
-        assert!(version(client.delete(b"e", 7, WITHIN).await) > fresh);
-        assert_eq!(client.get(b"e", WITHIN).await, Found::Missing);
+        let fresh = version(client.compare_and_set(b"e", 6, 0, value(6), TIMEOUT).await);
+        assert!(version(client.delete(b"e", 7, TIMEOUT).await) > fresh);
+        assert_eq!(client.get(b"e", TIMEOUT).await, GetResult::Missing);
 
         let keys = |listing: Listing| match listing {
             Listing::Items { items, more } => {
@@ -99,99 +99,102 @@ fn every_command_works() {
             Listing::Fail(why) => panic!("{why}"),
         };
         // Two 400-byte items fit within the `max_range` of 1 KB.
-        assert_eq!(keys(client.range(b"", b"", 100, WITHIN).await), ("ab".into(), true));
-        assert_eq!(keys(client.range(b"c", b"", 100, WITHIN).await), ("cd".into(), false));
-        assert_eq!(keys(client.range(b"a", b"b", 100, WITHIN).await), ("a".into(), false));
-        assert_eq!(keys(client.range(b"a", b"z", 1, WITHIN).await), ("a".into(), true));
-        assert_eq!(keys(client.range(b"z", b"a", 1, WITHIN).await), (String::new(), false));
+        assert_eq!(keys(client.range(b"", b"", 100, TIMEOUT).await), ("ab".into(), true));
+        assert_eq!(keys(client.range(b"c", b"", 100, TIMEOUT).await), ("cd".into(), false));
+        assert_eq!(keys(client.range(b"a", b"b", 100, TIMEOUT).await), ("a".into(), false));
+        assert_eq!(keys(client.range(b"a", b"z", 1, TIMEOUT).await), ("a".into(), true));
+        assert_eq!(keys(client.range(b"z", b"a", 1, TIMEOUT).await), (String::new(), false));
 
         assert_eq!(
-            client.transfer(1, WITHIN).await,
+            client.transfer(1, TIMEOUT).await,
             Outcome::Ok { version: 0 },
             "already the leader"
         );
-        let refused = |outcome: Outcome, why: &str| {
-            assert!(matches!(outcome, Outcome::Fail(said) if said.contains(why)), "{outcome:?}");
+        let assert_rejected = |outcome: Outcome, why: &str| {
+            assert!(
+                matches!(outcome, Outcome::Fail(reason) if reason.contains(why)),
+                "{outcome:?}"
+            );
         };
-        refused(client.transfer(9, WITHIN).await, "no such member");
-        let long = client.put(b"a", 8, vec![0; 3_000_000].into(), WITHIN).await;
-        refused(long, "max_value");
+        assert_rejected(client.transfer(9, TIMEOUT).await, "no such member");
+        let long = client.put(b"a", 8, vec![0; 3_000_000].into(), TIMEOUT).await;
+        assert_rejected(long, "max_value");
     });
     drop(client);
-    bench.end();
+    fixture.shutdown();
 }
 
 #[test]
 fn evicted_session_is_replaced() {
-    let bench = Bench::new("sessions", &[("max_sessions", "1")]);
-    let mut one = bench.client(1);
-    let mut other = bench.client(2);
+    let fixture = Fixture::new("sessions", &[("max_sessions", "1")]);
+    let mut one = fixture.client(1);
+    let mut other = fixture.client(2);
     block_on(async {
         for op in 0..5 {
-            version(one.put(b"one", op, Bytes::new(), WITHIN).await);
-            version(other.put(b"other", op, Bytes::new(), WITHIN).await);
+            version(one.put(b"one", op, Bytes::new(), TIMEOUT).await);
+            version(other.put(b"other", op, Bytes::new(), TIMEOUT).await);
         }
     });
     drop((one, other));
-    bench.end();
+    fixture.shutdown();
 }
 
 #[test]
 fn garbage_closes_only_its_connection() {
-    let bench = Bench::new("garbage", &[]);
-    let mut client = bench.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
+    let fixture = Fixture::new("garbage", &[]);
+    let mut client = fixture.client(1);
+    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
     // A frame that is not a request, and other length prefixes, the largest of which exceeds the
     // frame limit.
     for head in [[9_u8, 0, 0, 0], [0; 4], [0xff; 4], [0, 0, 0, 9]] {
-        let mut conn = bench.raw();
+        let mut conn = fixture.connect_raw();
         let mut bytes = head.to_vec();
         bytes.extend_from_slice(&[0xee; 9]);
         conn.write_all(&bytes).unwrap();
         // The node may have closed the connection already.
         let _ = conn.shutdown(std::net::Shutdown::Write);
-        assert!(is_over(&mut conn), "{head:?}");
+        assert!(is_closed(&mut conn), "{head:?}");
     }
     block_on(async {
-        let found = client.get(b"k", WITHIN).await;
-        assert!(matches!(found, Found::Value { op: 1, .. }), "{found:?}");
+        let found = client.get(b"k", TIMEOUT).await;
+        assert!(matches!(found, GetResult::Value { op: 1, .. }), "{found:?}");
     });
     drop(client);
-    bench.end();
+    fixture.shutdown();
 }
 
 #[test]
 fn connections_are_limited_and_time_out_when_idle() {
     let settings = [("max_clients", "2"), ("idle_timeout", "300ms")];
-    let bench = Bench::new("bounds", &settings);
+    let fixture = Fixture::new("bounds", &settings);
     // Wait until the node serves clients.
-    let mut client = bench.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
+    let mut client = fixture.client(1);
+    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
     drop(client);
-    let mut crowd: Vec<TcpStream> = (0..20).map(|_| bench.raw()).collect();
+    let mut connections: Vec<TcpStream> = (0..20).map(|_| fixture.connect_raw()).collect();
     // Most are closed immediately, and the accepted ones after the idle timeout.
-    assert!(crowd.iter_mut().all(is_over));
-    let mut client = bench.client(2);
-    block_on(async { version(client.put(b"k", 2, Bytes::new(), WITHIN).await) });
-    bench.end();
+    assert!(connections.iter_mut().all(is_closed));
+    let mut client = fixture.client(2);
+    block_on(async { version(client.put(b"k", 2, Bytes::new(), TIMEOUT).await) });
+    fixture.shutdown();
 }
 
 #[test]
 fn shutdown_closes_connections_after_their_replies() {
-    let bench = Bench::new("stop", &[]);
-    let mut client = bench.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
-    let mut silent = bench.raw();
-    let members = bench.members.clone();
-    bench.end();
-    assert!(is_over(&mut silent));
+    let fixture = Fixture::new("stop", &[]);
+    let mut client = fixture.client(1);
+    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    let mut silent = fixture.connect_raw();
+    let members = fixture.members.clone();
+    fixture.shutdown();
+    assert!(is_closed(&mut silent));
     assert!(TcpStream::connect(&members.all[0].client_addr.0).is_err(), "the listener is closed");
     drop(client);
 }
 
 #[test]
 fn command_from_a_later_version_stops_the_node() {
-    let dir = folder("later");
+    let dir = temp_dir("later");
     let members = Members { me: 1, ..members(1) };
     let config = store::Config::default();
     let machine = || Machine::builder("n1", dir.join("n1")).start().unwrap();
@@ -216,8 +219,8 @@ fn command_from_a_later_version_stops_the_node() {
         let node = machine();
         let ended = block_on(store::run(node.host(), config.clone(), members.clone()));
         let why = ended.expect_err("the node exits with an error").to_string();
-        let named = format!("entry {index} of group 1: another version of the program wrote it");
-        assert!(why.starts_with(&named), "{why}");
+        let expected = format!("entry {index} of group 1: another version of the program wrote it");
+        assert!(why.starts_with(&expected), "{why}");
         assert_eq!(node.panics(), Vec::<String>::new());
         node.shutdown();
     }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::real::Machine;
-use store::client::{Client, Found, Outcome};
+use store::client::{Client, GetResult, Outcome};
 
-use crate::nodes::{Node, WITHIN, boot, config, folder, members};
+use crate::nodes::{Node, TIMEOUT, boot, config, members, temp_dir};
 
 async fn put(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     for _ in 0..10 {
-        match client.put(key.as_bytes(), op, value.clone().into(), WITHIN).await {
+        match client.put(key.as_bytes(), op, value.clone().into(), TIMEOUT).await {
             Outcome::Ok { .. } => return,
             // No other client writes this key, so repeating the put is harmless.
             Outcome::Unknown => {}
@@ -23,9 +23,9 @@ async fn put(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     panic!("put {key}: the outcome was unknown on every attempt");
 }
 
-async fn expect(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
-    match client.get(key.as_bytes(), WITHIN).await {
-        Found::Value { op: got_op, value: got, .. } => {
+async fn assert_value(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
+    match client.get(key.as_bytes(), TIMEOUT).await {
+        GetResult::Value { op: got_op, value: got, .. } => {
             assert_eq!(got_op, op, "{key}");
             assert_eq!(got, Bytes::from(value), "{key}");
         }
@@ -51,15 +51,15 @@ async fn converge(client: &mut Client) {
 
 /// Writes, stops n2, keeps writing, restarts n2, and waits until all three nodes converge.
 fn scenario(name: &str, settings: &[(&str, &str)]) {
-    let dir = folder(name);
+    let dir = temp_dir(name);
     let members = members(3);
     let config = config(settings);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let outside = Machine::builder("client", dir.join("client")).start().unwrap();
+    let client_machine = Machine::builder("client", dir.join("client")).start().unwrap();
     runtime.block_on(async {
         let mut nodes: Vec<Option<Node>> =
             (1..=3).map(|id| Some(boot(&members, id, &dir, &config))).collect();
-        let mut client = Client::new(outside.host(), members.clone(), 7);
+        let mut client = Client::new(client_machine.host(), members.clone(), 7);
         let value = |i: u64| vec![i as u8; 1000 + 300 * i as usize];
         for i in 0..60 {
             put(&mut client, &format!("key{}", i % 20), i, value(i)).await;
@@ -76,7 +76,7 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
         }
         nodes[1] = Some(boot(&members, 2, &dir, &config));
         for i in 100..120 {
-            expect(&mut client, &format!("key{}", i % 20), i, value(i)).await;
+            assert_value(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
         converge(&mut client).await;
         // Acknowledged writes survive a restart of all nodes.
@@ -85,16 +85,16 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
         }
         let nodes: Vec<Node> = (1..=3).map(|id| boot(&members, id, &dir, &config)).collect();
         for i in 100..120 {
-            expect(&mut client, &format!("key{}", i % 20), i, value(i)).await;
+            assert_value(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
         put(&mut client, "large", 999, vec![5; 1_900_000]).await;
-        expect(&mut client, "large", 999, vec![5; 1_900_000]).await;
+        assert_value(&mut client, "large", 999, vec![5; 1_900_000]).await;
         converge(&mut client).await;
         for node in nodes {
             node.stop().await;
         }
     });
-    outside.shutdown();
+    client_machine.shutdown();
     let _ = std::fs::remove_dir_all(&dir);
 }
 

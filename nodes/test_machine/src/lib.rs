@@ -33,27 +33,27 @@ struct State {
     /// The directory as it was before each change since the last `sync_dir`, oldest first.
     journal: Vec<BTreeMap<String, usize>>,
     open: BTreeMap<FileId, usize>,
-    next: u64,
+    last_id: u64,
     now: u64,
     /// Whether time advances only by `set_now`, rather than by sleeping.
-    still: bool,
-    room: u64,
+    clock_frozen: bool,
+    free_space: u64,
     /// The disk space that each sleep frees, in bytes.
-    relief: u64,
-    budget: u64,
-    good_syncs: u64,
+    freed_per_sleep: u64,
+    op_budget: u64,
+    syncs_until_failure: u64,
     holds_syncs: bool,
     /// The largest allocation that succeeds, in bytes.
-    largest: u64,
-    claims: BTreeMap<u64, u64>,
-    claimed_most: u64,
+    max_allocation: u64,
+    reservations: BTreeMap<u64, u64>,
+    peak_reserved: u64,
     collections: u64,
     /// Messages from the peer that have not been received yet.
     arriving: VecDeque<Chunks>,
     boots: u64,
-    planted: Option<&'static str>,
+    injected_bug: Option<&'static str>,
     /// The name and text of each emitted event.
-    said: Vec<(String, String)>,
+    events: Vec<(String, String)>,
     synced: Vec<String>,
     /// The number of durable bytes that were overwritten in place.
     overwritten: u64,
@@ -83,7 +83,7 @@ pub struct Loss {
 }
 
 /// A power loss that discards everything that was not fsynced.
-pub const ALL: Loss = Loss { names: 0, bytes: 0, garbage: false };
+pub const LOSE_ALL: Loss = Loss { names: 0, bytes: 0, garbage: false };
 
 impl Default for TestMachine {
     fn default() -> TestMachine {
@@ -94,15 +94,20 @@ impl Default for TestMachine {
 impl TestMachine {
     /// Creates a machine with an empty disk.
     pub fn new() -> TestMachine {
-        let largest = u64::MAX;
-        TestMachine::of(State { largest, ..State::default() })
+        let max_allocation = u64::MAX;
+        TestMachine::from_state(State { max_allocation, ..State::default() })
     }
 
     /// Creates a machine from `state`, with unlimited disk space, disk operations and successful
     /// fsyncs.
-    fn of(state: State) -> TestMachine {
-        let most = u64::MAX;
-        let state = State { room: most, budget: most, good_syncs: most, ..state };
+    fn from_state(state: State) -> TestMachine {
+        let unlimited = u64::MAX;
+        let state = State {
+            free_space: unlimited,
+            op_budget: unlimited,
+            syncs_until_failure: unlimited,
+            ..state
+        };
         TestMachine(Arc::new(Mutex::new((state, BTreeMap::new()))))
     }
 
@@ -123,27 +128,27 @@ impl TestMachine {
 
     /// Allows `budget` more disk operations, after which they block forever.
     pub fn with_budget(&self, budget: u64) -> TestMachine {
-        self.with(|state| state.budget = budget)
+        self.with(|state| state.op_budget = budget)
     }
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
-    pub fn with_room(&self, room: u64, relief: u64) -> TestMachine {
-        self.with(|state| (state.room, state.relief) = (room, relief))
+    pub fn with_room(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
+        self.with(|state| (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep))
     }
 
     /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
     pub fn with_good_syncs(&self, count: u64) -> TestMachine {
-        self.with(|state| state.good_syncs = count)
+        self.with(|state| state.syncs_until_failure = count)
     }
 
     /// Makes memory reservations larger than `bytes` fail.
     pub fn with_largest(&self, bytes: u64) -> TestMachine {
-        self.with(|state| state.largest = bytes)
+        self.with(|state| state.max_allocation = bytes)
     }
 
     /// Enables the injected bug `name`.
-    pub fn with_plant(&self, word: &'static str) -> TestMachine {
-        self.with(|state| state.planted = Some(word))
+    pub fn with_plant(&self, name: &'static str) -> TestMachine {
+        self.with(|state| state.injected_bug = Some(name))
     }
 
     /// While `hold` is true, fsyncs stay pending.
@@ -157,8 +162,14 @@ impl TestMachine {
     }
 
     /// Stops sleeps from advancing the clock, so that only `set_now` does.
+    pub fn freeze_clock(&self) {
+        self.lock().0.clock_frozen = true;
+    }
+
+    /// The released name of [`Self::freeze_clock`].
+    #[doc(hidden)]
     pub fn stand_still(&self) {
-        self.lock().0.still = true;
+        self.freeze_clock()
     }
 
     /// Sets the monotonic clock, in nanoseconds.
@@ -169,7 +180,7 @@ impl TestMachine {
     /// Returns the machine as it is after a process crash or, if `power_loss` is set, after losing
     /// all unsynced data.
     pub fn after(&self, power_loss: bool) -> TestMachine {
-        self.after_loss(power_loss.then_some(ALL))
+        self.after_loss(power_loss.then_some(LOSE_ALL))
     }
 
     /// Returns the machine as it is after the power loss `loss`, or after a process crash if that
@@ -177,7 +188,7 @@ impl TestMachine {
     pub fn after_loss(&self, loss: Option<Loss>) -> TestMachine {
         let mut state = self.lock().0.clone();
         (state.open, state.holds_syncs) = (BTreeMap::new(), false);
-        (state.said, state.synced) = (Vec::new(), Vec::new());
+        (state.events, state.synced) = (Vec::new(), Vec::new());
         if let Some(loss) = loss {
             let keep = loss.names as usize % (state.journal.len() + 1);
             if let Some(names) = state.journal.get(keep) {
@@ -186,7 +197,7 @@ impl TestMachine {
             state.inodes.iter_mut().for_each(|inode| inode.lose(loss));
             state.journal = Vec::new();
         }
-        TestMachine::of(state)
+        TestMachine::from_state(state)
     }
 
     /// Returns the contents of all files, by name.
@@ -204,13 +215,25 @@ impl TestMachine {
     }
 
     /// Returns the names of the emitted events, plus `aborted` for each aborted connection.
+    pub fn event_names(&self) -> Vec<String> {
+        self.lock().0.events.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The released name of [`Self::event_names`].
+    #[doc(hidden)]
     pub fn words(&self) -> Vec<String> {
-        self.lock().0.said.iter().map(|(word, _)| word.clone()).collect()
+        self.event_names()
     }
 
     /// Returns the texts of the emitted events.
+    pub fn event_texts(&self) -> Vec<String> {
+        self.lock().0.events.iter().map(|(_, text)| text.clone()).collect()
+    }
+
+    /// The released name of [`Self::event_texts`].
+    #[doc(hidden)]
     pub fn said(&self) -> Vec<String> {
-        self.lock().0.said.iter().map(|(_, text)| text.clone()).collect()
+        self.event_texts()
     }
 
     /// Returns the names of the fsynced files, in order.
@@ -231,12 +254,12 @@ impl TestMachine {
     /// Returns the reserved bytes, their peak, and the number of garbage collections.
     pub fn memory_used(&self) -> (u64, u64, u64) {
         let state = &self.lock().0;
-        (state.claims.values().sum(), state.claimed_most, state.collections)
+        (state.reservations.values().sum(), state.peak_reserved, state.collections)
     }
 }
 
 /// Polls a future once. Returns its output, or `None` if it is pending.
-pub fn at_once<T>(work: impl Future<Output = T>) -> Option<T> {
+pub fn poll_once<T>(work: impl Future<Output = T>) -> Option<T> {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(out) => Some(out),
         Poll::Pending => None,
@@ -245,14 +268,14 @@ pub fn at_once<T>(work: impl Future<Output = T>) -> Option<T> {
 
 impl Inode {
     fn lose(&mut self, loss: Loss) {
-        let same = self.durable.len();
+        let durable_len = self.durable.len();
         let len = self.bytes.len();
-        let prefix = self.bytes.starts_with(&self.durable);
-        if prefix {
-            let keep = same + (loss.bytes % (len - same + 1) as u64) as usize;
+        let is_append_only = self.bytes.starts_with(&self.durable);
+        if is_append_only {
+            let keep = durable_len + (loss.bytes % (len - durable_len + 1) as u64) as usize;
             self.bytes.truncate(keep);
             if loss.garbage {
-                let from = same.max(keep.saturating_sub(7));
+                let from = durable_len.max(keep.saturating_sub(7));
                 self.bytes[from..].iter_mut().for_each(|b| *b ^= 0x5a);
             }
         } else if loss.bytes.is_multiple_of(2) {
@@ -268,7 +291,7 @@ impl State {
         &mut self.inodes[inode]
     }
 
-    fn note_names(&mut self) {
+    fn journal_directory(&mut self) {
         self.journal.push(self.names.clone());
     }
 
@@ -277,23 +300,23 @@ impl State {
             Some(inode) => *inode,
             None if mode == OpenMode::Existing => return Err(ErrorKind::NotFound.into()),
             None => {
-                self.note_names();
+                self.journal_directory();
                 self.inodes.push(Inode::default());
                 self.names.insert(path, self.inodes.len() - 1);
                 self.inodes.len() - 1
             }
         };
         if mode == OpenMode::Fresh {
-            self.room = self.room.saturating_add(self.inodes[inode].bytes.len() as u64);
+            self.free_space = self.free_space.saturating_add(self.inodes[inode].bytes.len() as u64);
             self.inodes[inode].bytes.clear();
         }
-        self.next += 1;
-        self.open.insert(self.next, inode);
-        Ok(Done::File(self.next))
+        self.last_id += 1;
+        self.open.insert(self.last_id, inode);
+        Ok(Done::File(self.last_id))
     }
 
     fn append(&mut self, file: FileId, data: &Chunks) -> io::Result<Done> {
-        self.room = self.room.checked_sub(data.len()).ok_or(ErrorKind::StorageFull)?;
+        self.free_space = self.free_space.checked_sub(data.len()).ok_or(ErrorKind::StorageFull)?;
         let inode = self.inode(file);
         let at = inode.bytes.len() as u64;
         inode.bytes.extend_from_slice(&data.to_bytes());
@@ -301,11 +324,11 @@ impl State {
     }
 
     fn sync(&mut self, file: FileId) -> io::Result<Done> {
-        if self.good_syncs == 0 {
-            self.good_syncs = u64::MAX;
+        if self.syncs_until_failure == 0 {
+            self.syncs_until_failure = u64::MAX;
             return Err(ErrorKind::StorageFull.into());
         }
-        self.good_syncs -= 1;
+        self.syncs_until_failure -= 1;
         let inode = self.open[&file];
         self.inodes[inode].durable = self.inodes[inode].bytes.clone();
         let name = self.names.iter().find(|(_, i)| **i == inode);
@@ -313,7 +336,7 @@ impl State {
         Ok(Done::Unit)
     }
 
-    fn on_disk(&mut self, op: Op) -> io::Result<Done> {
+    fn execute_disk_op(&mut self, op: Op) -> io::Result<Done> {
         match op {
             Op::Open { path, mode } => self.open(path, mode),
             Op::Append { file, data, .. } => self.append(file, &data),
@@ -341,15 +364,16 @@ impl State {
                 Ok(Done::Unit)
             }
             Op::Rename { from, to } => {
-                self.note_names();
+                self.journal_directory();
                 let inode = self.names.remove(&from).ok_or(ErrorKind::NotFound)?;
                 self.names.insert(to, inode);
                 Ok(Done::Unit)
             }
             Op::Remove { path } => {
-                self.note_names();
+                self.journal_directory();
                 let inode = self.names.remove(&path).ok_or(ErrorKind::NotFound)?;
-                self.room = self.room.saturating_add(self.inodes[inode].bytes.len() as u64);
+                self.free_space =
+                    self.free_space.saturating_add(self.inodes[inode].bytes.len() as u64);
                 Ok(Done::Unit)
             }
             Op::List { prefix } => {
@@ -361,7 +385,7 @@ impl State {
                 Ok(Done::Unit)
             }
             Op::Len { file } => Ok(Done::Number(self.inode(file).bytes.len() as u64)),
-            Op::Space => Ok(Done::Number(self.room)),
+            Op::Space => Ok(Done::Number(self.free_space)),
             other => panic!("{other:?} is not a disk operation"),
         }
     }
@@ -392,21 +416,21 @@ impl Backend for TestMachine {
                 Some(frame) => Outcome::Ready(Ok(Done::Frame(Some(frame)))),
                 None => Outcome::Never,
             },
-            Op::Sleep { until } if state.still && until.0 > state.now => Outcome::Never,
+            Op::Sleep { until } if state.clock_frozen && until.0 > state.now => Outcome::Never,
             Op::Sleep { until } => {
                 state.now = until.0.max(state.now);
-                state.room = state.room.saturating_add(state.relief);
+                state.free_space = state.free_space.saturating_add(state.freed_per_sleep);
                 Outcome::Ready(Ok(Done::Unit))
             }
-            _ if state.budget == 0 => Outcome::Never,
+            _ if state.op_budget == 0 => Outcome::Never,
             op @ Op::Sync { .. } if state.holds_syncs => Outcome::Held(op),
             op => {
-                state.budget -= 1;
-                Outcome::Ready(state.on_disk(op))
+                state.op_budget -= 1;
+                Outcome::Ready(state.execute_disk_op(op))
             }
         };
-        state.next += 1;
-        let ticket = state.next;
+        state.last_id += 1;
+        let ticket = state.last_id;
         locked.1.insert(ticket, outcome);
         ticket
     }
@@ -416,9 +440,9 @@ impl Backend for TestMachine {
         let holds = locked.0.holds_syncs;
         match locked.1.remove(&ticket) {
             Some(Outcome::Ready(outcome)) => Poll::Ready(outcome),
-            Some(Outcome::Held(op)) if !holds => Poll::Ready(locked.0.on_disk(op)),
-            Some(waits) => {
-                locked.1.insert(ticket, waits);
+            Some(Outcome::Held(op)) if !holds => Poll::Ready(locked.0.execute_disk_op(op)),
+            Some(pending) => {
+                locked.1.insert(ticket, pending);
                 Poll::Pending
             }
             None => Poll::Pending,
@@ -455,7 +479,7 @@ impl Backend for TestMachine {
 
     fn close(&self, _: ConnId, how: Close) {
         if how == Close::Abort {
-            self.lock().0.said.push(("aborted".to_string(), "aborted".to_string()));
+            self.lock().0.events.push(("aborted".to_string(), "aborted".to_string()));
         }
     }
 
@@ -476,27 +500,33 @@ impl Backend for TestMachine {
         let mut locked = self.lock();
         let state = &mut locked.0;
         match op {
-            MemoryOp::Claim { bytes, .. } if bytes > state.largest => {
+            MemoryOp::Claim { bytes, .. } if bytes > state.max_allocation => {
                 return Err(ErrorKind::OutOfMemory.into());
             }
             MemoryOp::Claim { bytes, .. } => {
-                state.next += 1;
-                state.claims.insert(state.next, bytes);
-                state.claimed_most = state.claimed_most.max(state.claims.values().sum());
-                return Ok(state.next);
+                state.last_id += 1;
+                state.reservations.insert(state.last_id, bytes);
+                state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
+                return Ok(state.last_id);
             }
-            MemoryOp::Resize { claim, bytes } => drop(state.claims.insert(claim, bytes)),
-            MemoryOp::Release { claim } => drop(state.claims.remove(&claim)),
+            MemoryOp::Resize { claim, bytes } => drop(state.reservations.insert(claim, bytes)),
+            MemoryOp::Release { claim } => drop(state.reservations.remove(&claim)),
             MemoryOp::Allocate { .. } | MemoryOp::Used => {}
         }
-        Ok(state.claims.values().sum())
+        Ok(state.reservations.values().sum())
     }
 
     fn emit(&self, event: &dyn Event) {
-        self.lock().0.said.push((event.word().to_string(), event.text()));
+        self.lock().0.events.push((event.word().to_string(), event.text()));
     }
 
-    fn planted(&self, plant: &'static str) -> bool {
-        self.lock().0.planted == Some(plant)
+    fn planted(&self, name: &'static str) -> bool {
+        self.lock().0.injected_bug == Some(name)
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::LOSE_ALL as ALL;
+#[doc(hidden)]
+pub use self::poll_once as at_once;

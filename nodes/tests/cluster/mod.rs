@@ -14,16 +14,16 @@ use bytes::Bytes;
 use host::real::Machine;
 use host::{Addr, Member, Members};
 use rustix::process::Signal;
-use store::client::{Client, Found, Outcome, Status};
+use store::client::{Client, GetResult, Outcome, Status};
 use tokio_real::runtime::Runtime;
 
-use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
+use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, program, wait_for};
 
 /// Timeouts that are long enough for a busy two-core machine.
-const CALM: &str = "heartbeat = \"100ms\"\nelection_timeout = \"500ms..1s\"\n";
+const RELAXED_TIMEOUTS: &str = "heartbeat = \"100ms\"\nelection_timeout = \"500ms..1s\"\n";
 
 /// Runs the program with these arguments until it exits.
-pub fn real(arguments: &[&str]) -> Output {
+pub fn run_program(arguments: &[&str]) -> Output {
     program(arguments).output().unwrap()
 }
 
@@ -34,36 +34,36 @@ pub fn value(client: u64, op: u64) -> Bytes {
 }
 
 /// The text that a node logs when it becomes leader.
-const LEADS: &str = ": leader, term ";
+const BECAME_LEADER: &str = ": leader, term ";
 
 /// Parses the term and the leader from a log line of node `id`, if it has them.
-fn reign(id: u64, line: &str) -> Option<(u64, u64)> {
+fn parse_term_and_leader(id: u64, line: &str) -> Option<(u64, u64)> {
     let number = |before: &str| -> Option<u64> {
         let rest = line.split_once(before)?.1;
         rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
     };
-    let leader = if line.contains(LEADS) { id } else { number(": follows n")? };
+    let leader = if line.contains(BECAME_LEADER) { id } else { number(": follows n")? };
     Some((number(", term ")?, leader))
 }
 
 pub struct Cluster {
     nodes: Vec<Option<Process>>,
-    pub dir: Folder,
+    pub dir: TestDir,
     pub members: Members,
     pub runtime: Runtime,
-    outside: Machine,
-    _alone: MutexGuard<'static, ()>,
+    client_machine: Machine,
+    _exclusive: MutexGuard<'static, ()>,
 }
 
 impl Cluster {
     /// Starts three nodes and waits for a leader. `net` selects this test's part of the loopback
     /// network.
     pub fn start(name: &str, net: u8, settings: &str) -> Cluster {
-        Cluster::start_of(3, name, net, settings)
+        Cluster::start_with_size(3, name, net, settings)
     }
 
     /// Starts `count` nodes and waits for a leader.
-    pub fn start_of(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
+    pub fn start_with_size(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
         let mut cluster = Cluster::prepare(count, name, net, settings);
         cluster.ids().for_each(|id| cluster.boot(id));
         cluster.leader();
@@ -75,8 +75,8 @@ impl Cluster {
     }
 
     fn prepare(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
-        let _alone = alone();
-        let dir = Folder::new(name);
+        let _exclusive = exclusive();
+        let dir = TestDir::new(name);
         let addr = |port: u64| Addr(address(net, port));
         let member = |id: u64| Member::new(id, addr(7000 + id), addr(8000 + id));
         let members = Members { me: 0, all: (1..=count).map(member).collect() };
@@ -86,19 +86,22 @@ impl Cluster {
             format!("[[member]]\nid = {}\npeer = \"{peer}\"\nclient = \"{client}\"\n", m.id)
         };
         let tables: String = members.all.iter().map(table).collect();
-        std::fs::write(dir.join("cluster.toml"), format!("{tables}[config]\n{CALM}{settings}"))
-            .unwrap();
-        let outside = Machine::diskless("outside").start().unwrap();
+        std::fs::write(
+            dir.join("cluster.toml"),
+            format!("{tables}[config]\n{RELAXED_TIMEOUTS}{settings}"),
+        )
+        .unwrap();
+        let client_machine = Machine::diskless("outside").start().unwrap();
         let runtime = Runtime::new().unwrap();
         let nodes = (0..count).map(|_| None).collect();
-        Cluster { nodes, dir, members, runtime, outside, _alone }
+        Cluster { nodes, dir, members, runtime, client_machine, _exclusive }
     }
 
     pub fn config(&self) -> String {
         self.dir.join("cluster.toml").display().to_string()
     }
 
-    pub fn folder(&self, id: u64) -> PathBuf {
+    pub fn data_dir(&self, id: u64) -> PathBuf {
         self.dir.join(format!("n{id}"))
     }
 
@@ -111,31 +114,36 @@ impl Cluster {
     pub fn elections(&self) -> Vec<String> {
         let logs: Vec<String> = self.ids().map(|id| self.log(id)).collect();
         let lines = logs.iter().flat_map(|log| log.lines());
-        let tells = |line: &&str| line.contains(", term ") || line.contains("no leader for ");
-        lines.filter(tells).map(str::to_string).collect()
+        let is_election_line =
+            |line: &&str| line.contains(", term ") || line.contains("no leader for ");
+        lines.filter(is_election_line).map(str::to_string).collect()
     }
 
     /// Returns the highest term whose leader any node has logged, and that leader, or (0, 0) if
     /// there is none.
-    pub fn reign(&self) -> (u64, u64) {
-        let known = self.ids().map(|id| self.log(id).lines().filter_map(|l| reign(id, l)).max());
+    pub fn latest_term_and_leader(&self) -> (u64, u64) {
+        let known = self
+            .ids()
+            .map(|id| self.log(id).lines().filter_map(|l| parse_term_and_leader(id, l)).max());
         known.flatten().max().unwrap_or((0, 0))
     }
 
     /// Returns whether the node's last election line shows it as leader, and no node has logged a
     /// later leader.
-    pub fn leads(&self, id: u64) -> bool {
+    pub fn is_leader_in_logs(&self, id: u64) -> bool {
         let log = self.log(id);
         let last = log.lines().rfind(|line| line.contains(", term "));
-        let last = last.filter(|line| line.contains(LEADS)).and_then(|line| reign(id, line));
-        last.is_some_and(|last| last == self.reign())
+        let last = last
+            .filter(|line| line.contains(BECAME_LEADER))
+            .and_then(|line| parse_term_and_leader(id, line));
+        last.is_some_and(|last| last == self.latest_term_and_leader())
     }
 
     pub fn boot(&mut self, id: u64) {
         let log = self.dir.log_file(&format!("n{id}"));
         let log = File::options().create(true).append(true).open(log).unwrap();
         let mut node = program(&["store", "--config", &self.config(), "--me", &id.to_string()]);
-        node.arg("--data").arg(self.folder(id)).env("WAVETANK_LOG", "wavetank=info,warn");
+        node.arg("--data").arg(self.data_dir(id)).env("WAVETANK_LOG", "wavetank=info,warn");
         let node = Process::start(node.stdout(Stdio::null()).stderr(log));
         let before = self.nodes[id as usize - 1].replace(node);
         assert!(before.is_none(), "n{id} is already running");
@@ -145,23 +153,23 @@ impl Cluster {
         self.nodes[id as usize - 1].as_ref().expect("the node is running").id()
     }
 
-    fn taken(&mut self, id: u64) -> Process {
+    fn take_process(&mut self, id: u64) -> Process {
         self.nodes[id as usize - 1].take().expect("the node is running")
     }
 
     /// Kills a node with SIGKILL, so that it flushes and logs nothing.
     pub fn kill(&mut self, id: u64) {
-        drop(self.taken(id));
+        drop(self.take_process(id));
     }
 
     /// Stops a node with SIGTERM and returns its exit status.
     pub fn stop(&mut self, id: u64) -> ExitStatus {
-        self.taken(id).stop(Signal::TERM)
+        self.take_process(id).stop(Signal::TERM)
     }
 
     /// Waits for a node to exit by itself.
-    pub fn ended(&mut self, id: u64) -> ExitStatus {
-        self.taken(id).ended()
+    pub fn wait_for_exit(&mut self, id: u64) -> ExitStatus {
+        self.take_process(id).wait_for_exit()
     }
 
     /// Stops all running nodes in order of id, and asserts that each exits with 0.
@@ -174,7 +182,7 @@ impl Cluster {
     }
 
     pub fn client(&self, id: u64) -> Client {
-        Client::new(self.outside.host(), self.members.clone(), id)
+        Client::new(self.client_machine.host(), self.members.clone(), id)
     }
 
     /// Writes one key per operation in `ops`, and asserts that every put succeeds.
@@ -182,18 +190,20 @@ impl Cluster {
         for op in ops {
             let key = format!("{}/{op:08}", client.id());
             let value = value(client.id(), op);
-            let put = self.runtime.block_on(client.put(key.as_bytes(), op, value, PATIENCE));
+            let put = self.runtime.block_on(client.put(key.as_bytes(), op, value, TIMEOUT));
             assert!(matches!(put, Outcome::Ok { .. }), "{key}: {put:?}");
         }
     }
 
     /// Asserts that the values that client `writer` wrote in `ops` can be read back.
-    pub fn expect_all(&self, of: u64, ops: Range<u64>) {
+    pub fn expect_all(&self, writer: u64, ops: Range<u64>) {
         let mut client = self.client(0);
         for op in ops {
-            let key = format!("{of}/{op:08}");
-            match self.runtime.block_on(client.get(key.as_bytes(), PATIENCE)) {
-                Found::Value { value: found, .. } => assert_eq!(found, value(of, op), "{key}"),
+            let key = format!("{writer}/{op:08}");
+            match self.runtime.block_on(client.get(key.as_bytes(), TIMEOUT)) {
+                GetResult::Value { value: found, .. } => {
+                    assert_eq!(found, value(writer, op), "{key}")
+                }
                 other => panic!("{key}: {other:?}"),
             }
         }
@@ -208,17 +218,18 @@ impl Cluster {
 
     /// Waits for a node that at least two nodes, itself included, report as the leader.
     pub fn leader(&self) -> u64 {
-        until("a leader", || {
+        wait_for("a leader", || {
             let statuses = self.statuses();
-            let says = |id: u64| statuses.iter().flatten().filter(|s| s.leader == id).count();
-            let leads = |id: &u64| statuses[*id as usize - 1].is_some_and(|s| s.leader == *id);
-            self.ids().filter(leads).find(|id| says(*id) >= 2)
+            let supporters = |id: u64| statuses.iter().flatten().filter(|s| s.leader == id).count();
+            let reports_itself =
+                |id: &u64| statuses[*id as usize - 1].is_some_and(|s| s.leader == *id);
+            self.ids().filter(reports_itself).find(|id| supporters(*id) >= 2)
         })
     }
 
     /// Waits until all nodes report the same status and a leader, and returns that status.
-    pub fn agreed(&self) -> Status {
-        until("all nodes to converge", || {
+    pub fn wait_for_convergence(&self) -> Status {
+        wait_for("all nodes to converge", || {
             let statuses = self.statuses();
             let first = statuses[0]?;
             (first.leader > 0 && statuses.iter().all(|s| *s == Some(first))).then_some(first)
@@ -226,7 +237,7 @@ impl Cluster {
     }
 
     /// Opens a plain TCP connection to a node's peer or client port.
-    pub fn raw(addr: &Addr) -> std::io::Result<TcpStream> {
+    pub fn connect_raw(addr: &Addr) -> std::io::Result<TcpStream> {
         let raw = TcpStream::connect(&addr.0)?;
         raw.set_read_timeout(Some(Duration::from_secs(2)))?;
         raw.set_write_timeout(Some(Duration::from_secs(2)))?;

@@ -14,31 +14,31 @@ use host::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The timeout for any wait in a test; far longer than normally needed.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Excludes other tests until the guard is dropped. Tests that start processes would compete for CPUs and the
 /// disk, and some share addresses. A `Cluster` holds the guard itself.
-pub fn alone() -> MutexGuard<'static, ()> {
-    static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock()
+pub fn exclusive() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock()
 }
 
 /// Calls `poll` until it returns a value. Panics after `TIMEOUT`.
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Builds a command that runs the program with these arguments.
-pub fn program(words: &[&str]) -> Command {
+pub fn program(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank-node"));
-    command.args(words).env_remove("WAVETANK_LOG").stdin(Stdio::null());
+    command.args(args).env_remove("WAVETANK_LOG").stdin(Stdio::null());
     command
 }
 
@@ -51,15 +51,15 @@ pub fn address(net: u8, port: u64) -> String {
 
 /// A directory that starts empty and is removed when the test passes. If the test fails, the tails
 /// of its log files are printed.
-pub struct Folder(PathBuf);
+pub struct TestDir(PathBuf);
 
-impl Folder {
-    pub fn new(name: &str) -> Folder {
+impl TestDir {
+    pub fn new(name: &str) -> TestDir {
         let name = format!("{name}-{}", std::process::id());
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _ = std::fs::remove_dir_all(&dir);
         std::fs::create_dir_all(&dir).unwrap();
-        Folder(dir)
+        TestDir(dir)
     }
 
     /// Returns the log of the node `name` since the test began.
@@ -72,7 +72,7 @@ impl Folder {
     }
 }
 
-impl Deref for Folder {
+impl Deref for TestDir {
     type Target = Path;
 
     fn deref(&self) -> &Path {
@@ -80,7 +80,7 @@ impl Deref for Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             let _ = std::fs::remove_dir_all(&self.0);
@@ -118,14 +118,14 @@ impl Process {
     }
 
     /// Waits for the process to exit by itself.
-    pub fn ended(mut self) -> ExitStatus {
-        until("the process to exit", || self.0.try_wait().unwrap())
+    pub fn wait_for_exit(mut self) -> ExitStatus {
+        wait_for("the process to exit", || self.0.try_wait().unwrap())
     }
 
     /// Sends a signal and returns the exit status.
     pub fn stop(self, signal: Signal) -> ExitStatus {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
-        self.ended()
+        self.wait_for_exit()
     }
 }
 

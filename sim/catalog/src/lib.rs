@@ -8,7 +8,7 @@
 //! in `sim/main.rs` means that a change to the command line or to a scenario does not recompile
 //! them.
 
-use seed::registry::{Boot, Registry, Word, node};
+use seed::registry::{Boot, Definition, Registry, node};
 
 /// Returns a registry of all built-in code, without scenarios, studies or profiles.
 pub fn registry() -> Registry {
@@ -24,7 +24,7 @@ pub fn registry() -> Registry {
 }
 
 /// The checks that apply to every broker scenario, including the consumer group checks.
-const OF_BROKERS: &[&str] = &[
+const BROKER_CHECKS: &[&str] = &[
     "acked_never_lost",
     "offsets_unique_and_gapless",
     "high_watermark_monotonic",
@@ -39,7 +39,7 @@ const OF_BROKERS: &[&str] = &[
     "leader_within(10s)",
 ];
 
-fn nodes() -> Vec<Word<Boot>> {
+fn nodes() -> Vec<Definition<Boot>> {
     vec![
         node(
             "broker",
@@ -49,7 +49,7 @@ fn nodes() -> Vec<Word<Boot>> {
             broker::Config::validate,
             broker::run,
         )
-        .promising(OF_BROKERS),
+        .promising(BROKER_CHECKS),
         node(
             "elector",
             "A Raft node that only elects a leader; it has no state machine and no client port.",

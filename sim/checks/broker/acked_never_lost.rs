@@ -22,21 +22,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent};
 use seed::check::{Check, Conclusion, Excused, Fact, Finding, View};
 use seed::event::KernelEvent;
 use seed::evidence::{Evidence, MistakeKind};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::heirs::Heirs;
-use crate::broker::offsets_unique_and_gapless::place_of;
-use crate::broker::partition::{Places, at, begins_anew, harmed};
-use crate::broker::runs::{Numbers, Run, Runs};
-use crate::common::phase::enters;
-use crate::common::word::always;
+use crate::broker::candidates::LeaderCandidates;
+use crate::broker::offsets_unique_and_gapless::partition_of;
+use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk, history_reset};
+use crate::broker::runs::{RangeMap, RangeSet, Run};
+use crate::common::entry::always;
+use crate::common::phase::starts_phase;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "every record acknowledged with acks=all can be read back after all brokers lose power \
      simultaneously; with `unclean` in parentheses, even after an unclean leader election; with \
      `harmed`, also after a leader whose disk a fault had corrupted",
@@ -44,158 +44,162 @@ pub const WORD: CheckWord = always(
 );
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let (unclean, harmed) = match argument {
+    let (unclean, corrupted) = match argument {
         None => (false, false),
         Some("unclean") => (true, false),
         Some("harmed") => (true, true),
         Some(text) => {
-            let all =
+            let forms =
                 "`acked_never_lost`, `acked_never_lost(unclean)` or `acked_never_lost(harmed)`";
-            return Err(format!("expected {all}, not `({text})`"));
+            return Err(format!("expected {forms}, not `({text})`"));
         }
     };
-    Ok(Box::new(AckedNeverLost { unclean, harmed, ..AckedNeverLost::default() }))
+    Ok(Box::new(AckedNeverLost {
+        checks_unclean: unclean,
+        checks_corrupted: corrupted,
+        ..AckedNeverLost::default()
+    }))
 }
 
 /// The record numbers that were read back, by producing client.
-type Back = BTreeMap<u64, Numbers>;
+type ReadBack = BTreeMap<u64, RangeSet>;
 
 /// The client id that a reader reports for records whose contents differ from what was sent.
-const DAMAGED: u64 = u64::MAX;
+const CORRUPT_RECORD_CLIENT: u64 = u64::MAX;
 
 /// The records of one client in a partition.
 #[derive(Default)]
-struct Records {
-    sent: Numbers,
+struct ClientRecords {
+    sent: RangeSet,
     /// Maps the records acknowledged with acks=all to their offsets.
-    promised: Runs<()>,
-    failed: Numbers,
+    acked: RangeMap<()>,
+    failed: RangeSet,
 }
 
 /// The records sent to one partition, and the progress of reading them back.
 #[derive(Default)]
 struct Partition {
-    clients: BTreeMap<u64, Records>,
+    clients: BTreeMap<u64, ClientRecords>,
     /// The records read back so far, by the reader's host.
-    back: BTreeMap<usize, Back>,
+    read_by_host: BTreeMap<usize, ReadBack>,
     /// The highest log start offset of any replica. Earlier records may have been deleted.
-    deleted: i64,
+    log_start: i64,
     /// Whether the partition was read to its end or reported as unreadable.
-    was_read: bool,
+    is_read_finished: bool,
     /// The reason why acknowledged records may be missing without a violation, if there is one.
-    excused: Option<&'static str>,
+    excuse: Option<&'static str>,
     /// The largest number of missing records that was excused, and the reason.
-    gone: (u64, &'static str),
-    heirs: Heirs,
+    excused_loss: (u64, &'static str),
+    candidates: LeaderCandidates,
     /// The largest number of acknowledged records that a single reader found.
-    found: u64,
+    max_found: u64,
 }
 
 impl Partition {
-    fn read_back(
+    fn on_records_read(
         &mut self,
         reader: usize,
         client: u64,
         first: u64,
         count: u64,
     ) -> Result<(), String> {
-        if client == DAMAGED {
+        if client == CORRUPT_RECORD_CLIENT {
             return Err(format!("the record at {first} is not what was sent"));
         }
-        let nothing = Records::default();
-        let records = self.clients.get(&client).unwrap_or(&nothing);
-        if let Some(record) = records.sent.missing(first, count) {
+        let empty = ClientRecords::default();
+        let records = self.clients.get(&client).unwrap_or(&empty);
+        if let Some(record) = records.sent.first_missing(first, count) {
             return Err(format!(
                 "record {record} of client {client} was read back, but was never sent"
             ));
         }
-        if let Some(record) = records.failed.present(first, count) {
+        if let Some(record) = records.failed.first_present(first, count) {
             return Err(format!(
                 "record {record} of client {client} was read back, but had been reported as failed"
             ));
         }
-        let back = self.back.entry(reader).or_default();
+        let back = self.read_by_host.entry(reader).or_default();
         back.entry(client).or_default().add(first, count);
         Ok(())
     }
 
     /// Returns the first acknowledged record at or after offset `start` that is not in `back`, as
     /// (client, record number).
-    fn lost(&self, back: &Back, start: u64) -> Option<(u64, u64)> {
+    fn first_lost(&self, back: &ReadBack, start: u64) -> Option<(u64, u64)> {
         self.clients.iter().find_map(|(client, records)| {
-            let lost = records.promised.lacking(back.get(client), start).0;
+            let lost = records.acked.missing_from(back.get(client), start).0;
             lost.map(|record| (*client, record))
         })
     }
 
     /// Counts the acknowledged records at or after offset `start` that are not in `back`.
-    fn lacks(&self, back: &Back, start: u64) -> u64 {
-        let each = self.clients.iter();
-        each.map(|(client, of)| of.promised.lacking(back.get(client), start).1).sum()
+    fn count_lost(&self, back: &ReadBack, start: u64) -> u64 {
+        let clients = self.clients.iter();
+        clients.map(|(client, records)| records.acked.missing_from(back.get(client), start).1).sum()
     }
 
     /// Counts the records acknowledged with acks=all.
-    fn acked(&self) -> u64 {
-        self.lacks(&Back::new(), 0)
+    fn count_acked(&self) -> u64 {
+        self.count_lost(&ReadBack::new(), 0)
     }
 
-    fn was_read(&mut self, reader: usize, start: i64) -> Result<(), String> {
-        self.was_read = true;
-        let back = self.back.remove(&reader).unwrap_or_default();
-        self.found = self.found.max(self.acked() - self.lacks(&back, 0));
-        self.judge(&back, start, "is missing")
+    fn on_read_finished(&mut self, reader: usize, start: i64) -> Result<(), String> {
+        self.is_read_finished = true;
+        let back = self.read_by_host.remove(&reader).unwrap_or_default();
+        self.max_found = self.max_found.max(self.count_acked() - self.count_lost(&back, 0));
+        self.check_for_loss(&back, start, "is missing")
     }
 
     /// Fails on the first lost record at or after offset `start`, unless the partition is excused.
-    fn judge(&mut self, back: &Back, start: i64, how: &str) -> Result<(), String> {
-        let start = start.min(self.deleted).max(0) as u64;
-        let Some((client, record)) = self.lost(back, start) else { return Ok(()) };
-        let Some(why) = self.excused else {
-            return Err(format!("record {record} of client {client}, acknowledged, {how}"));
+    fn check_for_loss(&mut self, back: &ReadBack, start: i64, symptom: &str) -> Result<(), String> {
+        let start = start.min(self.log_start).max(0) as u64;
+        let Some((client, record)) = self.first_lost(back, start) else { return Ok(()) };
+        let Some(why) = self.excuse else {
+            return Err(format!("record {record} of client {client}, acknowledged, {symptom}"));
         };
-        self.let_pass(back, start, why);
+        self.excuse_loss(back, start, why);
         Ok(())
     }
 
-    fn let_pass(&mut self, back: &Back, start: u64, why: &'static str) {
-        let lacks = self.lacks(back, start);
-        if lacks > self.gone.0 {
-            self.gone = (lacks, why);
+    fn excuse_loss(&mut self, back: &ReadBack, start: u64, why: &'static str) {
+        let lost = self.count_lost(back, start);
+        if lost > self.excused_loss.0 {
+            self.excused_loss = (lost, why);
         }
     }
 
     /// Excuses the partition's records because the cluster had not recovered, so reading failed or
     /// was never attempted.
-    fn awaits_cluster(&mut self) {
-        self.was_read = true;
-        self.let_pass(&BTreeMap::new(), self.deleted as u64, "the cluster had not recovered");
+    fn excuse_unrecovered(&mut self) {
+        self.is_read_finished = true;
+        self.excuse_loss(&BTreeMap::new(), self.log_start as u64, "the cluster had not recovered");
     }
 
     /// Treats the partition as unreadable. Fails if it has acknowledged records and no excuse.
-    fn unread(&mut self) -> Result<(), String> {
-        self.judge(&BTreeMap::new(), self.deleted, "cannot be read")
+    fn check_unreadable(&mut self) -> Result<(), String> {
+        self.check_for_loss(&BTreeMap::new(), self.log_start, "cannot be read")
     }
 
-    fn client_says(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
+    fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
         match event {
             RecordEvent::Sent { client, first, count, .. } => {
                 self.clients.entry(*client).or_default().sent.add(*first, *count);
             }
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
-                let run = Run { first: *first, len: *count, to: *offset as u64, tag: () };
+                let run = Run { first: *first, len: *count, first_value: *offset as u64, tag: () };
                 // If these records were acknowledged earlier at another offset, that entry stays.
-                let _ = self.clients.entry(*client).or_default().promised.put(run);
+                let _ = self.clients.entry(*client).or_default().acked.insert(run);
             }
             RecordEvent::Failed { client, first, count, unknown: false, .. } => {
                 self.clients.entry(*client).or_default().failed.add(*first, *count);
             }
             RecordEvent::Read { client, first, count, back: true, .. } => {
-                return self.read_back(host, *client, *first, *count);
+                return self.on_records_read(host, *client, *first, *count);
             }
-            RecordEvent::ReadAll { start, .. } => return self.was_read(host, *start),
+            RecordEvent::ReadAll { start, .. } => return self.on_read_finished(host, *start),
             RecordEvent::ReadAllFailed { .. } => {
-                self.was_read = true;
-                return self.unread();
+                self.is_read_finished = true;
+                return self.check_unreadable();
             }
             _ => {}
         }
@@ -206,30 +210,33 @@ impl Partition {
 /// Tracks the acknowledged records of every partition.
 #[derive(Default)]
 struct AckedNeverLost {
-    places: Places<Partition>,
+    partitions: PerPartition<Partition>,
     /// Whether the read-back phase has begun.
-    reads_back: bool,
+    is_reading_back: bool,
     /// Whether records lost through an unclean leader are violations.
-    unclean: bool,
+    checks_unclean: bool,
     /// Whether records lost through a leader with a corrupted disk are violations.
-    harmed: bool,
+    checks_corrupted: bool,
     /// The brokers that the controller has fenced.
     fenced: BTreeSet<i32>,
     /// A partition with acknowledged records that no client finished reading, and was not excused.
-    untried: Option<Place>,
+    unread_partition: Option<PartitionId>,
 }
 
 impl AckedNeverLost {
-    fn hears_client(&mut self, host: usize, event: &RecordEvent) -> Result<(), Finding> {
-        let place = place_of(event);
-        let judged = at(&mut self.places, place).client_says(host, event);
-        judged.map_err(|why| Finding::at(host, format!("{place}: {why}")))
+    fn on_client_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), Finding> {
+        let place = partition_of(event);
+        let result = get_or_default(&mut self.partitions, place).on_record_event(host, event);
+        result.map_err(|why| Finding::at(host, format!("{place}: {why}")))
     }
 
     /// Returns the first partition with unexcused records for which no reader reported a result.
-    fn forgotten(&mut self) -> Option<Place> {
-        let left = self.places.iter_mut().filter(|(_, partition)| !partition.was_read);
-        left.into_iter().find_map(|(place, p)| p.unread().is_err().then(|| place.clone()))
+    fn first_unread(&mut self) -> Option<PartitionId> {
+        let unread =
+            self.partitions.iter_mut().filter(|(_, partition)| !partition.is_read_finished);
+        unread
+            .into_iter()
+            .find_map(|(place, p)| p.check_unreadable().is_err().then(|| place.clone()))
     }
 }
 
@@ -239,30 +246,30 @@ impl Check for AckedNeverLost {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get::<RecordEvent>() {
             if let RecordEvent::ReadAllFailed { place } = event {
-                let partition = at(&mut self.places, place);
+                let partition = get_or_default(&mut self.partitions, place);
                 if view.overdue() {
-                    partition.awaits_cluster();
+                    partition.excuse_unrecovered();
                     return Ok(());
                 }
-                if partition.heirs.are_gone(|host| view.refused(host)) {
+                if partition.candidates.may_all_refuse(|host| view.refused(host)) {
                     partition
-                        .excused
+                        .excuse
                         .get_or_insert("all in-sync replicas refuse to serve from corrupted disks");
                 }
             }
-            return self.hears_client(fact.host, event);
+            return self.on_client_event(fact.host, event);
         }
-        self.reads_back |= enters(fact, "read_back_begins");
-        if let Some((place, _)) = begins_anew(fact, view) {
-            let (counts, why) = match fact.get() {
+        self.is_reading_back |= starts_phase(fact, "read_back_begins");
+        if let Some((place, _)) = history_reset(fact, view) {
+            let (is_checked, why) = match fact.get() {
                 Some(BrokerEvent::Deleted { .. }) => (false, "its topic was deleted"),
-                _ if harmed(view, fact.host) => {
-                    (self.harmed, "a fault had corrupted the disk of a leader")
+                _ if has_corrupted_disk(view, fact.host) => {
+                    (self.checks_corrupted, "a fault had corrupted the disk of a leader")
                 }
-                _ => (self.unclean, "an out-of-sync replica became leader"),
+                _ => (self.checks_unclean, "an out-of-sync replica became leader"),
             };
-            if !counts {
-                at(&mut self.places, place).excused.get_or_insert(why);
+            if !is_checked {
+                get_or_default(&mut self.partitions, place).excuse.get_or_insert(why);
             }
         }
         match fact.get() {
@@ -270,13 +277,13 @@ impl Check for AckedNeverLost {
                 BrokerEvent::LogStarts { place, start }
                 | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
             ) => {
-                let deleted = &mut at(&mut self.places, place).deleted;
-                *deleted = (*deleted).max(*start);
+                let log_start = &mut get_or_default(&mut self.partitions, place).log_start;
+                *log_start = (*log_start).max(*start);
             }
             Some(BrokerEvent::Fenced { broker }) => {
-                let again = !self.fenced.insert(*broker);
-                for partition in self.places.values_mut() {
-                    partition.heirs.fences(*broker, again);
+                let already_fenced = !self.fenced.insert(*broker);
+                for partition in self.partitions.values_mut() {
+                    partition.candidates.on_fenced(*broker, already_fenced);
                 }
             }
             Some(BrokerEvent::Unfenced { broker }) => {
@@ -294,42 +301,43 @@ impl Check for AckedNeverLost {
             | BrokerEvent::IsrAsked { place, .. }),
         ) = fact.get()
         {
-            at(&mut self.places, place).heirs.leader_says(event, &self.fenced);
+            get_or_default(&mut self.partitions, place).candidates.observe(event, &self.fenced);
         }
         Ok(())
     }
 
     fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        if !self.reads_back {
+        if !self.is_reading_back {
             return Conclusion::Holds;
         }
         if view.overdue() {
-            let untried = self.places.values_mut().filter(|partition| !partition.was_read);
-            untried.for_each(Partition::awaits_cluster);
+            let unread =
+                self.partitions.values_mut().filter(|partition| !partition.is_read_finished);
+            unread.for_each(Partition::excuse_unrecovered);
             return Conclusion::Holds;
         }
-        self.untried = self.forgotten();
+        self.unread_partition = self.first_unread();
         Conclusion::Holds
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
-        let acked = self.places.values().map(Partition::acked).sum();
-        let found = self.places.values().map(|partition| partition.found).sum();
+        let acked = self.partitions.values().map(Partition::count_acked).sum();
+        let found = self.partitions.values().map(|partition| partition.max_found).sum();
         let evidence = Evidence::default()
             .count(acked, "records acknowledged with acks=all")
             .count(found, "records read back");
-        let Some(place) = &self.untried else { return evidence };
+        let Some(place) = &self.unread_partition else { return evidence };
         let text = format!("{place} has acknowledged records, but no client read it back");
         evidence.mistake(MistakeKind::NoReadBack, text)
     }
 
     fn excused(&self) -> Option<Excused> {
-        let lacks = |(place, p): (&Place, &Partition)| {
-            let (count, why) = p.gone;
+        let describe = |(place, p): (&PartitionId, &Partition)| {
+            let (count, why) = p.excused_loss;
             (count > 0).then(|| format!("{count} in {place}, because {why}"))
         };
-        let places: Vec<String> = self.places.iter().filter_map(lacks).collect();
-        let count = self.places.values().map(|p| p.gone.0).sum();
+        let places: Vec<String> = self.partitions.iter().filter_map(describe).collect();
+        let count = self.partitions.values().map(|p| p.excused_loss.0).sum();
         let text = format!(
             "acknowledged records were not read back, but are excused: {}",
             places.join("; ")
@@ -361,7 +369,7 @@ mod tests {
         RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
     }
 
-    fn told(client: u64, first: u64, count: u64, acks: i16) -> RecordEvent {
+    fn ack_event(client: u64, first: u64, count: u64, acks: i16) -> RecordEvent {
         let place = place();
         let offset = -1;
         let attempts = 1;
@@ -376,7 +384,7 @@ mod tests {
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
-    fn back(client: u64, first: u64, count: u64) -> RecordEvent {
+    fn read_back(client: u64, first: u64, count: u64) -> RecordEvent {
         let place = place();
         let offset = 0;
         let watermark = 0;
@@ -384,59 +392,72 @@ mod tests {
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 
-    fn all() -> RecordEvent {
+    fn read_all() -> RecordEvent {
         RecordEvent::ReadAll { place: place(), start: 0, end: 9 }
     }
 
-    fn unread() -> RecordEvent {
+    fn read_failed() -> RecordEvent {
         RecordEvent::ReadAllFailed { place: place() }
     }
 
     /// Client 7 sent records 0..20. Records 0..10 were acknowledged with acks=all and 10..15 with
     /// acks=1. The outcome of 15 is unknown, and 16 definitely failed. Client 8's record 3 was
     /// acknowledged with acks=all.
-    fn ledger() -> AckedNeverLost {
+    fn fixture() -> AckedNeverLost {
         let mut check = AckedNeverLost::default();
-        let facts = [
+        let events = [
             sent(7, 0, 20),
-            told(7, 0, 6, -1),
-            told(7, 6, 4, -1),
-            told(7, 10, 5, 1),
+            ack_event(7, 0, 6, -1),
+            ack_event(7, 6, 4, -1),
+            ack_event(7, 10, 5, 1),
             failed(7, 15, true),
             failed(7, 16, false),
             sent(8, 3, 1),
-            told(8, 3, 1, -1),
+            ack_event(8, 3, 1, -1),
         ];
-        facts.iter().for_each(|fact| check.hears_client(9, fact).unwrap());
+        events.iter().for_each(|event| check.on_client_event(9, event).unwrap());
         check
     }
 
-    fn then(facts: &[RecordEvent]) -> Result<(), String> {
-        let mut check = ledger();
-        let judged = facts.iter().try_for_each(|fact| check.hears_client(9, fact));
-        judged.map_err(|finding| finding.text)
+    fn after_fixture(events: &[RecordEvent]) -> Result<(), String> {
+        let mut check = fixture();
+        let result = events.iter().try_for_each(|event| check.on_client_event(9, event));
+        result.map_err(|finding| finding.text)
     }
 
     #[test]
     fn passes_if_all_acked_records_are_read_back() {
-        then(&[back(7, 0, 10), back(8, 3, 1), all()]).unwrap();
-        then(&[back(8, 3, 1), back(7, 4, 12), back(7, 0, 5), back(7, 17, 3), all()]).unwrap();
+        after_fixture(&[read_back(7, 0, 10), read_back(8, 3, 1), read_all()]).unwrap();
+        after_fixture(&[
+            read_back(8, 3, 1),
+            read_back(7, 4, 12),
+            read_back(7, 0, 5),
+            read_back(7, 17, 3),
+            read_all(),
+        ])
+        .unwrap();
     }
 
     #[test]
     fn missing_record_is_a_violation() {
-        let hole = then(&[back(7, 0, 4), back(7, 5, 5), back(8, 3, 1), all()]).unwrap_err();
+        let hole = after_fixture(&[
+            read_back(7, 0, 4),
+            read_back(7, 5, 5),
+            read_back(8, 3, 1),
+            read_all(),
+        ])
+        .unwrap_err();
         assert_eq!(hole, "t-0: record 4 of client 7, acknowledged, is missing");
-        let other = then(&[back(7, 0, 10), all()]).unwrap_err();
+        let other = after_fixture(&[read_back(7, 0, 10), read_all()]).unwrap_err();
         assert_eq!(other, "t-0: record 3 of client 8, acknowledged, is missing");
-        assert!(then(&[unread()]).unwrap_err().ends_with("cannot be read"));
+        assert!(after_fixture(&[read_failed()]).unwrap_err().ends_with("cannot be read"));
     }
 
     #[test]
     fn records_before_log_start_are_not_lost() {
         let run = |deleted, start, first| {
             let mut check = AckedNeverLost::default();
-            at(&mut check.places, &place()).deleted = deleted;
+            get_or_default(&mut check.partitions, &place()).log_start = deleted;
             let place = place();
             let client = 7;
             let count = 10;
@@ -444,9 +465,10 @@ mod tests {
             let acks = -1;
             let attempts = 1;
             let all = RecordEvent::ReadAll { place: place.clone(), start, end: 30 };
-            let told = RecordEvent::Told { place, client, first: 0, count, offset, acks, attempts };
-            let facts = [sent(7, 0, 10), told, back(7, first, 10 - first), all];
-            facts.iter().try_for_each(|fact| check.hears_client(9, fact)).is_ok()
+            let acked_event =
+                RecordEvent::Told { place, client, first: 0, count, offset, acks, attempts };
+            let events = [sent(7, 0, 10), acked_event, read_back(7, first, 10 - first), all];
+            events.iter().try_for_each(|event| check.on_client_event(9, event)).is_ok()
         };
         assert!(run(24, 24, 4) && run(30, 24, 4), "record 0 is at offset 20");
         assert!(!run(24, 24, 5) && !run(0, 24, 4) && !run(24, 0, 4));
@@ -454,29 +476,41 @@ mod tests {
 
     #[test]
     fn every_reader_must_find_all_records() {
-        let mut check = ledger();
-        for fact in [back(7, 0, 10), back(8, 3, 1), all()] {
-            check.hears_client(9, &fact).unwrap();
+        let mut check = fixture();
+        for event in [read_back(7, 0, 10), read_back(8, 3, 1), read_all()] {
+            check.on_client_event(9, &event).unwrap();
         }
-        check.hears_client(10, &back(8, 3, 1)).unwrap();
-        assert!(check.hears_client(10, &all()).is_err());
+        check.on_client_event(10, &read_back(8, 3, 1)).unwrap();
+        assert!(check.on_client_event(10, &read_all()).is_err());
     }
 
     #[test]
     fn unsent_corrupt_or_failed_record_is_a_violation() {
-        assert!(then(&[back(7, 18, 3)]).unwrap_err().contains("record 20 of client 7 is there"));
-        assert!(then(&[back(6, 0, 1)]).unwrap_err().contains("was never sent"));
-        assert!(then(&[back(DAMAGED, 4, 1)]).unwrap_err().ends_with("4 is not what was sent"));
-        assert!(then(&[back(7, 14, 3)]).unwrap_err().ends_with("had been reported as failed"));
+        assert!(
+            after_fixture(&[read_back(7, 18, 3)])
+                .unwrap_err()
+                .contains("record 20 of client 7 is there")
+        );
+        assert!(after_fixture(&[read_back(6, 0, 1)]).unwrap_err().contains("was never sent"));
+        assert!(
+            after_fixture(&[read_back(CORRUPT_RECORD_CLIENT, 4, 1)])
+                .unwrap_err()
+                .ends_with("4 is not what was sent")
+        );
+        assert!(
+            after_fixture(&[read_back(7, 14, 3)])
+                .unwrap_err()
+                .ends_with("had been reported as failed")
+        );
     }
 
     #[test]
     fn excused_partition_counts_its_lost_records() {
-        let mut check = ledger();
+        let mut check = fixture();
         assert_eq!(check.excused().map(|e| e.count), Some(0));
-        at(&mut check.places, &place()).excused = Some("of this test");
-        check.hears_client(9, &back(7, 0, 8)).unwrap();
-        check.hears_client(9, &all()).unwrap();
+        get_or_default(&mut check.partitions, &place()).excuse = Some("of this test");
+        check.on_client_event(9, &read_back(7, 0, 8)).unwrap();
+        check.on_client_event(9, &read_all()).unwrap();
         let excused = check.excused().expect("the check always reports a count");
         assert_eq!(
             (excused.name, excused.count),
@@ -488,31 +522,31 @@ mod tests {
             "{}",
             excused.text
         );
-        check.hears_client(9, &unread()).unwrap();
+        check.on_client_event(9, &read_failed()).unwrap();
         assert_eq!(check.excused().map(|e| e.count), Some(11), "the whole partition is unreadable");
         assert!(
-            check.hears_client(9, &back(6, 0, 1)).is_err(),
+            check.on_client_event(9, &read_back(6, 0, 1)).is_err(),
             "an unsent record is never excused"
         );
     }
 
     #[test]
     fn records_of_unrecovered_cluster_are_excused() {
-        let mut check = ledger();
-        at(&mut check.places, &place()).awaits_cluster();
+        let mut check = fixture();
+        get_or_default(&mut check.partitions, &place()).excuse_unrecovered();
         let excused = check.excused().expect("the check always reports a count");
         assert_eq!(excused.count, 11);
         assert!(excused.text.ends_with("11 in t-0, because the cluster had not recovered"));
-        let lost = check.hears_client(9, &all()).unwrap_err();
+        let lost = check.on_client_event(9, &read_all()).unwrap_err();
         assert!(lost.text.ends_with("is missing"), "a completed read is still checked");
     }
 
     #[test]
     fn unread_partition_is_detected() {
-        let mut check = ledger();
-        assert_eq!(check.forgotten(), Some(place()));
-        let _ = check.hears_client(9, &unread());
-        assert!(check.forgotten().is_none());
-        assert!(AckedNeverLost::default().forgotten().is_none());
+        let mut check = fixture();
+        assert_eq!(check.first_unread(), Some(place()));
+        let _ = check.on_client_event(9, &read_failed());
+        assert!(check.first_unread().is_none());
+        assert!(AckedNeverLost::default().first_unread().is_none());
     }
 }

@@ -12,13 +12,13 @@ use broker::event::BrokerEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::{ends_load, enters};
+use crate::common::entry::{metric_group, without_argument};
+use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{quantiles, rate};
-use crate::common::word::{measured, plain};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures brokers: backpressure_refusals (batches rejected because the group commit queue \
      was busy or full); waits_expired (produce requests that timed out waiting for replicas); \
      watermark_note_p50, watermark_note_p99 (time that a request waited for a high watermark to \
@@ -26,112 +26,115 @@ pub const WORD: CheckWord = measured(
      recovery_time (longest time from a restart to serving clients); recovery_batches (most \
      batches read during a restart); index_lock_busy (batches not indexed because the index was \
      locked)",
-    plain::<Brokers>,
+    without_argument::<BrokerMetrics>,
 );
 
 /// A broker process that has started but does not serve clients yet.
 #[derive(Clone, Copy)]
 struct Boot {
     at: Time,
-    first: bool,
-    batches: u64,
+    is_first: bool,
+    batches_read: u64,
 }
 
 #[derive(Default)]
-struct Brokers {
-    there: bool,
-    refused: u64,
-    expired: u64,
+struct BrokerMetrics {
+    has_brokers: bool,
+    backpressure_refusals: u64,
+    waits_expired: u64,
     lock_busy: u64,
-    notes: Vec<Time>,
+    watermark_waits: Vec<Time>,
     boots: BTreeMap<usize, Boot>,
     recovery_time: Option<Time>,
     recovery_batches: Option<u64>,
     /// The start time of the load phase, and each node's count of spawned tasks at that time.
-    load: Option<(Time, Vec<u64>)>,
+    load_start: Option<(Time, Vec<u64>)>,
     /// The duration of the load phase, and the most tasks that one node spawned during it.
     spawned: Option<(Time, u64)>,
 }
 
-impl Brokers {
-    fn hears_broker(&mut self, host: usize, at: Time, event: &BrokerEvent) {
-        self.there = true;
+impl BrokerMetrics {
+    fn on_broker_event(&mut self, host: usize, at: Time, event: &BrokerEvent) {
+        self.has_brokers = true;
         match event {
             BrokerEvent::Refused { why, .. } => {
-                self.refused += u64::from(matches!(*why, "queue_busy" | "queue_full"));
+                self.backpressure_refusals +=
+                    u64::from(matches!(*why, "queue_busy" | "queue_full"));
             }
-            BrokerEvent::WaitExpired { .. } => self.expired += 1,
+            BrokerEvent::WaitExpired { .. } => self.waits_expired += 1,
             BrokerEvent::IndexLockBusy { .. } => self.lock_busy += 1,
-            BrokerEvent::WatermarkNoted { ns, .. } => self.notes.push(*ns),
+            BrokerEvent::WatermarkNoted { ns, .. } => self.watermark_waits.push(*ns),
             BrokerEvent::LogOpened { read, .. } => {
                 if let Some(boot) = self.boots.get_mut(&host) {
-                    boot.batches += read;
+                    boot.batches_read += read;
                 }
             }
-            BrokerEvent::Serving => self.serves(host, at),
+            BrokerEvent::Serving => self.on_serving(host, at),
             _ => {}
         }
     }
 
-    fn boots(&mut self, host: usize, at: Time, boot: u32) {
-        self.boots.insert(host, Boot { at, first: boot == 1, batches: 0 });
+    fn on_boot(&mut self, host: usize, at: Time, boot: u32) {
+        self.boots.insert(host, Boot { at, is_first: boot == 1, batches_read: 0 });
     }
 
-    fn serves(&mut self, host: usize, at: Time) {
-        if let Some(boot) = self.boots.remove(&host).filter(|boot| !boot.first) {
+    fn on_serving(&mut self, host: usize, at: Time) {
+        if let Some(boot) = self.boots.remove(&host).filter(|boot| !boot.is_first) {
             self.recovery_time = self.recovery_time.max(Some(at - boot.at));
-            self.recovery_batches = self.recovery_batches.max(Some(boot.batches));
+            self.recovery_batches = self.recovery_batches.max(Some(boot.batches_read));
         }
     }
 
     /// Records each node's count of spawned tasks at the start or the end of the load phase.
-    fn counts(&mut self, at: Time, tasks: Vec<u64>) {
-        match &self.load {
-            None => self.load = Some((at, tasks)),
+    fn record_task_counts(&mut self, at: Time, tasks: Vec<u64>) {
+        match &self.load_start {
+            None => self.load_start = Some((at, tasks)),
             Some((began, before)) => {
-                let most = tasks.iter().zip(before).map(|(now, then)| now - then).max();
-                self.spawned = self.spawned.or(Some((at - began, most.unwrap_or(0))));
+                let max = tasks.iter().zip(before).map(|(now, then)| now - then).max();
+                self.spawned = self.spawned.or(Some((at - began, max.unwrap_or(0))));
             }
         }
     }
 
-    fn all(&self) -> Vec<Measure> {
-        if !self.there {
+    fn metrics(&self) -> Vec<Measure> {
+        if !self.has_brokers {
             return Vec::new();
         }
-        let one = |name, value, unit| Measure { name, value, unit };
+        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            one("backpressure_refusals", self.refused, Unit::Count),
-            one("waits_expired", self.expired, Unit::Count),
-            one("index_lock_busy", self.lock_busy, Unit::Count),
+            metric("backpressure_refusals", self.backpressure_refusals, Unit::Count),
+            metric("waits_expired", self.waits_expired, Unit::Count),
+            metric("index_lock_busy", self.lock_busy, Unit::Count),
         ];
         let wanted = [("watermark_note_p50", 500), ("watermark_note_p99", 990)];
-        out.extend(quantiles(&self.notes, &wanted));
+        out.extend(quantiles(&self.watermark_waits, &wanted));
         let spawns = self.spawned.map(|(lasted, spawned)| rate(spawned, lasted));
-        out.extend(spawns.map(|value| one("spawns_per_second", value, Unit::Rate)));
-        out.extend(self.recovery_time.map(|value| one("recovery_time", value, Unit::Time)));
-        out.extend(self.recovery_batches.map(|value| one("recovery_batches", value, Unit::Count)));
+        out.extend(spawns.map(|value| metric("spawns_per_second", value, Unit::Rate)));
+        out.extend(self.recovery_time.map(|value| metric("recovery_time", value, Unit::Time)));
+        out.extend(
+            self.recovery_batches.map(|value| metric("recovery_batches", value, Unit::Count)),
+        );
         out
     }
 }
 
-impl Check for Brokers {
+impl Check for BrokerMetrics {
     hears!(KernelEvent, BrokerEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.hears_broker(fact.host, fact.at, event);
+            self.on_broker_event(fact.host, fact.at, event);
         } else if let Some(KernelEvent::Booted { boot }) = fact.get() {
-            self.boots(fact.host, fact.at, *boot);
-        } else if enters(fact, "load") || ends_load(fact, view) {
+            self.on_boot(fact.host, fact.at, *boot);
+        } else if starts_phase(fact, "load") || ends_load(fact, view) {
             let tasks = (0..view.nodes()).map(|host| view.spawned(host)).collect();
-            self.counts(fact.at, tasks);
+            self.record_task_counts(fact.at, tasks);
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        self.all()
+        self.metrics()
     }
 }
 
@@ -144,22 +147,22 @@ mod tests {
         BrokerEvent::LogOpened { place: place(), start: 0, end: 9, torn: 0, read }
     }
 
-    fn value(check: &Brokers, name: &str) -> Option<u64> {
-        check.all().iter().find(|m| m.name == name).map(|m| m.value)
+    fn value(check: &BrokerMetrics, name: &str) -> Option<u64> {
+        check.metrics().iter().find(|m| m.name == name).map(|m| m.value)
     }
 
     #[test]
     fn restart_is_measured_until_broker_serves() {
-        let mut check = Brokers::default();
-        check.boots(0, 0, 1);
-        check.hears_broker(0, 70, &opened(99));
-        check.hears_broker(0, 90, &BrokerEvent::Serving);
+        let mut check = BrokerMetrics::default();
+        check.on_boot(0, 0, 1);
+        check.on_broker_event(0, 70, &opened(99));
+        check.on_broker_event(0, 90, &BrokerEvent::Serving);
         assert_eq!(value(&check, "recovery_time"), None, "first boots are excluded");
         for (from, read) in [(100, 7), (200, 3)] {
-            check.boots(0, from, 2);
-            check.hears_broker(0, from + 10, &opened(read));
-            check.hears_broker(0, from + 20, &opened(1));
-            check.hears_broker(0, from + 30 + read, &BrokerEvent::Serving);
+            check.on_boot(0, from, 2);
+            check.on_broker_event(0, from + 10, &opened(read));
+            check.on_broker_event(0, from + 20, &opened(1));
+            check.on_broker_event(0, from + 30 + read, &BrokerEvent::Serving);
         }
         assert_eq!(value(&check, "recovery_time"), Some(37));
         assert_eq!(value(&check, "recovery_batches"), Some(8));
@@ -167,26 +170,26 @@ mod tests {
 
     #[test]
     fn only_queue_rejections_count_as_backpressure() {
-        let mut check = Brokers::default();
+        let mut check = BrokerMetrics::default();
         for why in ["queue_busy", "queue_full", "not_leader"] {
-            check.hears_broker(0, 1, &BrokerEvent::Refused { place: place(), code: 6, why });
+            check.on_broker_event(0, 1, &BrokerEvent::Refused { place: place(), code: 6, why });
         }
         assert_eq!(value(&check, "backpressure_refusals"), Some(2));
         let names = WORD.about;
-        assert!(check.all().iter().all(|m| names.contains(m.name)));
+        assert!(check.metrics().iter().all(|m| names.contains(m.name)));
     }
 
     #[test]
     fn spawn_rate_is_that_of_busiest_broker() {
-        let mut check = Brokers { there: true, ..Brokers::default() };
-        check.counts(1_000_000_000, vec![10, 30]);
-        check.counts(3_000_000_000, vec![50, 40]);
-        check.counts(9_000_000_000, vec![500, 40]);
+        let mut check = BrokerMetrics { has_brokers: true, ..BrokerMetrics::default() };
+        check.record_task_counts(1_000_000_000, vec![10, 30]);
+        check.record_task_counts(3_000_000_000, vec![50, 40]);
+        check.record_task_counts(9_000_000_000, vec![500, 40]);
         assert_eq!(value(&check, "spawns_per_second"), Some(20_000));
     }
 
     #[test]
     fn run_without_brokers_has_no_metrics() {
-        assert!(Brokers::default().all().is_empty());
+        assert!(BrokerMetrics::default().metrics().is_empty());
     }
 }

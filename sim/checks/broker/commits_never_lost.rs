@@ -10,44 +10,44 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::{BrokerEvent, GroupEvent};
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::KernelEvent;
 use seed::evidence::{Evidence, MistakeKind};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::enters;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::phase::starts_phase;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "an offset fetch never returns less than the consumer group's last acknowledged commit, even \
      after the final fault",
-    plain::<CommitsNeverLost>,
+    without_argument::<CommitsNeverLost>,
 );
 
-type At = (Arc<str>, Place);
+type GroupPartition = (Arc<str>, PartitionId);
 
 /// An offset commit: (generation of the committing member, offset).
 type Commit = (i32, i64);
 
 #[derive(Default)]
 struct CommitsNeverLost {
-    acked: BTreeMap<At, Commit>,
+    acked: BTreeMap<GroupPartition, Commit>,
     /// Each client's commits that have had no response yet.
-    sent: BTreeMap<(usize, At), Commit>,
+    in_flight: BTreeMap<(usize, GroupPartition), Commit>,
     /// Commits that never got a response and may still be applied: their newest generation and
     /// lowest offset.
-    late: BTreeMap<At, Commit>,
+    unanswered: BTreeMap<GroupPartition, Commit>,
     /// For each client's pending offset fetch, the offset that had been acknowledged when it was
     /// sent.
-    asked: BTreeMap<(usize, At), i64>,
+    acked_at_fetch: BTreeMap<(usize, GroupPartition), i64>,
     /// The number of acknowledged commits.
     commits: u64,
     /// Whether any member has joined a group.
     has_members: bool,
     /// The committed offsets that no client has fetched since the read-back phase began.
-    unasked: BTreeSet<At>,
+    unfetched: BTreeSet<GroupPartition>,
 }
 
 impl CommitsNeverLost {
@@ -56,52 +56,52 @@ impl CommitsNeverLost {
             return Evidence::default();
         }
         let evidence = Evidence::default().count(self.commits, "offset commits acknowledged");
-        let Some((group, place)) = self.unasked.first() else { return evidence };
+        let Some((group, place)) = self.unfetched.first() else { return evidence };
         let text = format!("`{group}` committed an offset for {place}, but no client read it back");
         evidence.mistake(MistakeKind::NoReadBack, text)
     }
 
     fn begin_read_back(&mut self) {
-        self.unasked = self.acked.keys().cloned().collect();
+        self.unfetched = self.acked.keys().cloned().collect();
     }
 
-    fn judge(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
+    fn check_event(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Joins { .. } => self.has_members = true,
             GroupEvent::Commits { place, group, generation, offset } => {
-                let at = (group.clone(), place.clone());
-                let sent = self.sent.insert((host, at.clone()), (*generation, *offset));
+                let key = (group.clone(), place.clone());
+                let sent = self.in_flight.insert((host, key.clone()), (*generation, *offset));
                 if let Some((generation, offset)) = sent {
-                    let late = self.late.entry(at).or_insert((generation, offset));
+                    let late = self.unanswered.entry(key).or_insert((generation, offset));
                     *late = (late.0.max(generation), late.1.min(offset));
                 }
             }
             GroupEvent::CommitRefused { code, .. } if *code != 0 => {
-                self.sent.retain(|(by, _), _| *by != host);
+                self.in_flight.retain(|(by, _), _| *by != host);
             }
             GroupEvent::Committed { place, group, generation, offset } => {
-                let at = (group.clone(), place.clone());
+                let key = (group.clone(), place.clone());
                 self.commits += 1;
-                self.sent.remove(&(host, at.clone()));
-                if self.late.get(&at).is_some_and(|late| late.0 < *generation) {
-                    self.late.remove(&at);
+                self.in_flight.remove(&(host, key.clone()));
+                if self.unanswered.get(&key).is_some_and(|late| late.0 < *generation) {
+                    self.unanswered.remove(&key);
                 }
                 // A later generation may resume from the offset to which a late commit moved the
                 // group back.
-                let acked = self.acked.entry(at).or_insert((*generation, *offset));
+                let acked = self.acked.entry(key).or_insert((*generation, *offset));
                 *acked = (*acked).max((*generation, *offset));
             }
             GroupEvent::Asks { place, group } => {
-                let at = (group.clone(), place.clone());
-                self.unasked.remove(&at);
-                if let Some((_, acked)) = self.acked.get(&at) {
-                    self.asked.insert((host, at), *acked);
+                let key = (group.clone(), place.clone());
+                self.unfetched.remove(&key);
+                if let Some((_, acked)) = self.acked.get(&key) {
+                    self.acked_at_fetch.insert((host, key), *acked);
                 }
             }
             GroupEvent::Found { place, group, offset } => {
-                let at = (group.clone(), place.clone());
-                let late = self.late.get(&at).map_or(i64::MAX, |late| late.1);
-                let Some(acked) = self.asked.remove(&(host, at)) else { return Ok(()) };
+                let key = (group.clone(), place.clone());
+                let late = self.unanswered.get(&key).map_or(i64::MAX, |late| late.1);
+                let Some(acked) = self.acked_at_fetch.remove(&(host, key)) else { return Ok(()) };
                 if *offset < acked.min(late) {
                     return Err(format!(
                         "group {group} committed offset {acked} of {place}, but a later offset \
@@ -129,13 +129,13 @@ impl Check for CommitsNeverLost {
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(BrokerEvent::Deleted { place, .. }) = fact.get() {
             self.acked.retain(|(_, at), _| at != place);
-            self.asked.retain(|(_, (_, at)), _| at != place);
+            self.acked_at_fetch.retain(|(_, (_, at)), _| at != place);
         }
-        if enters(fact, "read_back_begins") {
+        if starts_phase(fact, "read_back_begins") {
             self.begin_read_back();
         }
-        let judged = fact.get().map_or(Ok(()), |event| self.judge(fact.host, event));
-        judged.map_err(|text| Finding::at(fact.host, text))
+        let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
+        result.map_err(|text| Finding::at(fact.host, text))
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
@@ -147,36 +147,41 @@ impl Check for CommitsNeverLost {
 mod tests {
     use super::*;
 
-    fn committed(place: &Place, group: &Arc<str>, generation: i32, offset: i64) -> GroupEvent {
+    fn committed(
+        place: &PartitionId,
+        group: &Arc<str>,
+        generation: i32,
+        offset: i64,
+    ) -> GroupEvent {
         GroupEvent::Committed { place: place.clone(), group: group.clone(), generation, offset }
     }
 
     #[test]
     fn fetch_must_return_previously_acked_commit() {
-        let place: Place = Place::new("t", 0);
+        let place: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
-        let asks = GroupEvent::Asks { place: place.clone(), group: group.clone() };
+        let fetch = GroupEvent::Asks { place: place.clone(), group: group.clone() };
         let found =
             |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
         let acked = |offset| committed(&place, &group, 1, offset);
-        check.judge(1, &asks).unwrap();
-        check.judge(2, &acked(5)).unwrap();
-        check.judge(1, &found(-1)).expect("the fetch was sent before the acknowledgement");
-        check.judge(1, &asks).unwrap();
-        check.judge(2, &acked(7)).unwrap();
-        check.judge(1, &found(5)).unwrap();
-        check.judge(1, &asks).unwrap();
-        let lost = check.judge(1, &found(5)).unwrap_err();
+        check.check_event(1, &fetch).unwrap();
+        check.check_event(2, &acked(5)).unwrap();
+        check.check_event(1, &found(-1)).expect("the fetch was sent before the acknowledgement");
+        check.check_event(1, &fetch).unwrap();
+        check.check_event(2, &acked(7)).unwrap();
+        check.check_event(1, &found(5)).unwrap();
+        check.check_event(1, &fetch).unwrap();
+        let lost = check.check_event(1, &found(5)).unwrap_err();
         assert_eq!(lost, "group g committed offset 7 of t-0, but a later offset fetch returned 5");
     }
 
     #[test]
     fn unanswered_commit_may_apply_until_later_generation_commits() {
-        let place: Place = Place::new("t", 0);
+        let place: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
-        let mut hears = |event: GroupEvent| check.judge(1, &event);
+        let mut observe = |event: GroupEvent| check.check_event(1, &event);
         let sent = |generation, offset| GroupEvent::Commits {
             place: place.clone(),
             group: group.clone(),
@@ -184,36 +189,36 @@ mod tests {
             offset,
         };
         let acked = |generation, offset| committed(&place, &group, generation, offset);
-        let asks = || GroupEvent::Asks { place: place.clone(), group: group.clone() };
+        let fetch = || GroupEvent::Asks { place: place.clone(), group: group.clone() };
         let found =
             |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
-        for event in [sent(1, 5), sent(1, 9), acked(1, 9), asks(), found(5)] {
-            hears(event).expect("the first commit was applied late");
+        for event in [sent(1, 5), sent(1, 9), acked(1, 9), fetch(), found(5)] {
+            observe(event).expect("the first commit was applied late");
         }
-        for event in [sent(2, 7), acked(2, 7), asks(), found(7), asks()] {
-            hears(event).expect("the second generation resumes from that offset");
+        for event in [sent(2, 7), acked(2, 7), fetch(), found(7), fetch()] {
+            observe(event).expect("the second generation resumes from that offset");
         }
-        let lost = hears(found(5)).unwrap_err();
+        let lost = observe(found(5)).unwrap_err();
         assert_eq!(lost, "group g committed offset 7 of t-0, but a later offset fetch returned 5");
     }
 
     #[test]
     fn commit_that_is_not_read_back_is_a_mistake() {
-        let place = Place::new("t", 0);
+        let place = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
-        check.judge(5, &GroupEvent::Joins { group: group.clone() }).unwrap();
+        check.check_event(5, &GroupEvent::Joins { group: group.clone() }).unwrap();
         let committed = GroupEvent::Committed {
             place: place.clone(),
             group: group.clone(),
             generation: 1,
             offset: 9,
         };
-        check.judge(5, &committed).unwrap();
+        check.check_event(5, &committed).unwrap();
         assert_eq!(check.report().mistake, None, "this run has no final fault");
         check.begin_read_back();
         assert_eq!(check.report().mistake.map(|m| m.kind), Some(MistakeKind::NoReadBack));
-        check.judge(5, &GroupEvent::Asks { place, group }).unwrap();
+        check.check_event(5, &GroupEvent::Asks { place, group }).unwrap();
         assert_eq!(check.report().mistake, None);
     }
 }

@@ -15,67 +15,68 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::in_sync::InSync;
-use crate::broker::partition::{Places, at, begins_anew, harmed};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::in_sync::IsrTracker;
+use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk, history_reset};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "consumers read only records that are durable on every in-sync replica",
-    plain::<ConsumerBelowHighWatermark>,
+    without_argument::<ConsumerBelowHighWatermark>,
 );
 
 #[derive(Default)]
 struct ConsumerBelowHighWatermark {
-    in_sync: InSync,
+    in_sync: IsrTracker,
     /// The highest high watermark that each broker has reached since its last restart.
-    shown: Places<BTreeMap<usize, i64>>,
+    watermarks: PerPartition<BTreeMap<usize, i64>>,
 }
 
 impl ConsumerBelowHighWatermark {
-    fn judge(
+    fn check_event(
         &mut self,
         host: usize,
         event: &BrokerEvent,
-        harmed: impl Fn(usize) -> bool,
+        is_corrupted: impl Fn(usize) -> bool,
     ) -> Result<(), Finding> {
-        self.in_sync.notes(host, event);
+        self.in_sync.observe(host, event);
         match event {
             BrokerEvent::LogOpened { place, .. } => {
-                at(&mut self.shown, place).remove(&host);
+                get_or_default(&mut self.watermarks, place).remove(&host);
                 Ok(())
             }
             BrokerEvent::Watermark { place, epoch, end, leads } => {
-                let shown = at(&mut self.shown, place).entry(host).or_default();
-                *shown = (*shown).max(*end);
-                let lacks = if *leads {
-                    self.in_sync.lacks((place, host, *epoch), *end, harmed)
+                let reached = get_or_default(&mut self.watermarks, place).entry(host).or_default();
+                *reached = (*reached).max(*end);
+                let lagging = if *leads {
+                    self.in_sync.find_lagging((place, host, *epoch), *end, is_corrupted)
                 } else {
                     None
                 };
-                lacks.map_or(Ok(()), |(broker, durable)| {
+                lagging.map_or(Ok(()), |(broker, durable)| {
                     Err(format!(
                         "{} set the high watermark of {place} to {end}, but in-sync replica \
                          n{broker} is durable only before offset {durable}",
-                        node(host)
+                        node_name(host)
                     ))
                 })
             }
             BrokerEvent::Served { place, last, watermark, to: -1, .. } => {
-                let shown = at(&mut self.shown, place).get(&host).copied().unwrap_or(0);
+                let reached =
+                    get_or_default(&mut self.watermarks, place).get(&host).copied().unwrap_or(0);
                 if last >= watermark {
                     Err(format!(
                         "{} served {place} to a consumer through offset {last}, but its high \
                          watermark is {watermark}",
-                        node(host)
+                        node_name(host)
                     ))
-                } else if *watermark > shown {
+                } else if *watermark > reached {
                     Err(format!(
                         "{} reported high watermark {watermark} for {place} to a consumer, but \
-                         has only reached {shown}",
-                        node(host)
+                         has only reached {reached}",
+                        node_name(host)
                     ))
                 } else {
                     Ok(())
@@ -92,73 +93,82 @@ impl Check for ConsumerBelowHighWatermark {
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = begins_anew(fact, view) {
-            self.in_sync.anew(place, epoch);
+        if let Some((place, epoch)) = history_reset(fact, view) {
+            self.in_sync.reset_history(place, epoch);
         }
-        self.judge(fact.host, event, |host| harmed(view, host))
+        self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{begins, changed, opened, served, shows, synced};
+    use crate::broker::in_sync::tests::{
+        exposes, isr_changed, leader_begins, opened, served, synced,
+    };
 
-    fn judge(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = ConsumerBelowHighWatermark::default();
-        let mut each = facts.iter();
-        each.try_for_each(|(host, event)| check.judge(*host, event, |_| false))
+        let mut remaining = events.iter();
+        remaining
+            .try_for_each(|(host, event)| check.check_event(*host, event, |_| false))
             .map_err(|finding| finding.text)
     }
 
     /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
     /// 10 and 5.
     fn cluster() -> Vec<(usize, BrokerEvent)> {
-        let lead = begins(3, 0, &[1, 2]);
+        let lead = leader_begins(3, 0, &[1, 2]);
         vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))]
     }
 
-    fn then(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        judge(&[cluster(), facts.to_vec()].concat())
+    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        run_check(&[cluster(), events.to_vec()].concat())
     }
 
     #[test]
     fn records_durable_on_whole_isr_may_be_read() {
-        then(&[(0, shows(3, 10)), (0, served(3, 9, 10)), (0, served(3, 7, 8))]).unwrap();
-        then(&[(0, changed(3, &[(1, 20)], 10)), (0, shows(3, 20)), (0, served(3, 19, 20))])
-            .expect("the leader is the only ISR member");
+        after_setup(&[(0, exposes(3, 10)), (0, served(3, 9, 10)), (0, served(3, 7, 8))]).unwrap();
+        after_setup(&[
+            (0, isr_changed(3, &[(1, 20)], 10)),
+            (0, exposes(3, 20)),
+            (0, served(3, 19, 20)),
+        ])
+        .expect("the leader is the only ISR member");
     }
 
     #[test]
     fn watermark_beyond_in_sync_log_is_a_violation() {
-        let text = then(&[(0, shows(3, 11))]).unwrap_err();
+        let text = after_setup(&[(0, exposes(3, 11))]).unwrap_err();
         assert_eq!(
             text,
             "n1 set the high watermark of t-0 to 11, but in-sync replica n2 is durable only \
              before offset 10"
         );
-        assert!(then(&[(0, changed(3, &[(1, 20), (3, 5)], 4)), (0, shows(3, 6))]).is_err());
+        assert!(
+            after_setup(&[(0, isr_changed(3, &[(1, 20), (3, 5)], 4)), (0, exposes(3, 6))]).is_err()
+        );
     }
 
     #[test]
     fn serving_consumer_beyond_watermark_is_a_violation() {
-        let beyond = then(&[(0, shows(3, 10)), (0, served(3, 10, 10))]).unwrap_err();
+        let beyond = after_setup(&[(0, exposes(3, 10)), (0, served(3, 10, 10))]).unwrap_err();
         assert!(beyond.ends_with("through offset 10, but its high watermark is 10"), "{beyond}");
-        let named = then(&[(0, shows(3, 10)), (0, served(3, 10, 11))]).unwrap_err();
+        let reported = after_setup(&[(0, exposes(3, 10)), (0, served(3, 10, 11))]).unwrap_err();
         assert_eq!(
-            named,
+            reported,
             "n1 reported high watermark 11 for t-0 to a consumer, but has only reached 10"
         );
-        let forgotten = then(&[(0, shows(3, 10)), (0, opened(20)), (0, served(4, 3, 10))]);
-        assert!(forgotten.is_err(), "a restart resets the high watermark");
+        let restarted = after_setup(&[(0, exposes(3, 10)), (0, opened(20)), (0, served(4, 3, 10))]);
+        assert!(restarted.is_err(), "a restart resets the high watermark");
     }
 
     #[test]
     fn replica_with_corrupted_disk_is_ignored() {
         let mut check = ConsumerBelowHighWatermark::default();
         for (host, event) in cluster() {
-            check.judge(host, &event, |_| false).unwrap();
+            check.check_event(host, &event, |_| false).unwrap();
         }
-        check.judge(0, &shows(3, 11), |host| host == 1).unwrap();
+        check.check_event(0, &exposes(3, 11), |host| host == 1).unwrap();
     }
 }

@@ -10,72 +10,80 @@
 
 use std::collections::BTreeMap;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, at, harmed};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "brokers delete records only below the high watermark, and deleted records never reappear",
-    plain::<DeletedStaysDeleted>,
+    without_argument::<DeletedStaysDeleted>,
 );
 
 #[derive(Default)]
 struct Logs {
     /// The highest high watermark that any broker has exposed.
-    shown: i64,
+    max_watermark: i64,
     /// The log start offset of each replica, by host.
     starts: BTreeMap<usize, i64>,
 }
 
 #[derive(Default)]
 struct DeletedStaysDeleted {
-    places: Places<Logs>,
+    partitions: PerPartition<Logs>,
 }
 
 impl DeletedStaysDeleted {
-    fn judge(&mut self, host: usize, event: &BrokerEvent, harmed: bool) -> Result<(), Finding> {
-        let objects = |place: &Place, why: String| {
-            Err(Finding::at(host, format!("{place}: {} {why}", node(host))))
+    fn check_event(
+        &mut self,
+        host: usize,
+        event: &BrokerEvent,
+        is_corrupted: bool,
+    ) -> Result<(), Finding> {
+        let violation = |place: &PartitionId, why: String| {
+            Err(Finding::at(host, format!("{place}: {} {why}", node_name(host))))
         };
         match event {
             BrokerEvent::Watermark { place, end, .. } => {
-                let shown = &mut at(&mut self.places, place).shown;
-                *shown = (*shown).max(*end);
+                let watermark = &mut get_or_default(&mut self.partitions, place).max_watermark;
+                *watermark = (*watermark).max(*end);
             }
             BrokerEvent::LogStarts { place, start } => {
-                let logs = at(&mut self.places, place);
+                let logs = get_or_default(&mut self.partitions, place);
                 logs.starts.insert(host, *start);
-                if *start > logs.shown {
-                    let shown = logs.shown;
-                    return objects(
+                if *start > logs.max_watermark {
+                    let watermark = logs.max_watermark;
+                    return violation(
                         place,
                         format!(
                             "deleted records before offset {start}, but the high watermark is only \
-                         {shown}"
+                         {watermark}"
                         ),
                     );
                 }
             }
             BrokerEvent::Truncated { place, end, .. } => {
-                let starts = &mut at(&mut self.places, place).starts;
+                let starts = &mut get_or_default(&mut self.partitions, place).starts;
                 starts.entry(host).and_modify(|start| *start = (*start).min(*end));
             }
             BrokerEvent::Deleted { place, .. } => {
-                at(&mut self.places, place).starts.remove(&host);
+                get_or_default(&mut self.partitions, place).starts.remove(&host);
             }
             BrokerEvent::LogOpened { place, start, end, .. } => {
-                let known = at(&mut self.places, place).starts.insert(host, *start).unwrap_or(0);
-                if *start < known.min(*end) && !harmed {
-                    return objects(
+                let previous = get_or_default(&mut self.partitions, place)
+                    .starts
+                    .insert(host, *start)
+                    .unwrap_or(0);
+                if *start < previous.min(*end) && !is_corrupted {
+                    return violation(
                         place,
                         format!(
                             "reopened its log at start offset {start}, but had deleted records \
-                         before {known}"
+                         before {previous}"
                         ),
                     );
                 }
@@ -91,29 +99,31 @@ impl Check for DeletedStaysDeleted {
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let event = fact.get();
-        event.map_or(Ok(()), |event| self.judge(fact.host, event, harmed(view, fact.host)))
+        event.map_or(Ok(()), |event| {
+            self.check_event(fact.host, event, has_corrupted_disk(view, fact.host))
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{cut, place, shows, starts};
+    use crate::broker::in_sync::tests::{exposes, log_starts, place, truncated};
 
     fn opened(start: i64, end: i64) -> BrokerEvent {
         BrokerEvent::LogOpened { place: place(), start, end, torn: 0, read: 0 }
     }
 
-    fn judge(facts: &[BrokerEvent]) -> Result<(), String> {
+    fn run_check(events: &[BrokerEvent]) -> Result<(), String> {
         let mut check = DeletedStaysDeleted::default();
-        let judged = facts.iter().try_for_each(|event| check.judge(0, event, false));
-        judged.map_err(|finding| finding.text)
+        let result = events.iter().try_for_each(|event| check.check_event(0, event, false));
+        result.map_err(|finding| finding.text)
     }
 
     #[test]
     fn uncommitted_records_must_not_be_deleted() {
-        judge(&[opened(0, 0), shows(1, 10), starts(5), starts(10)]).unwrap();
-        let text = judge(&[shows(1, 10), starts(11)]).unwrap_err();
+        run_check(&[opened(0, 0), exposes(1, 10), log_starts(5), log_starts(10)]).unwrap();
+        let text = run_check(&[exposes(1, 10), log_starts(11)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 deleted records before offset 11, but the high watermark is only 10"
@@ -122,17 +132,18 @@ mod tests {
 
     #[test]
     fn restart_must_not_restore_deleted_records() {
-        let then = |last| judge(&[shows(1, 10), starts(8), last]);
-        then(opened(8, 20)).unwrap();
-        then(opened(5, 5)).expect("the log lost its tail");
+        let after_deletion = |last| run_check(&[exposes(1, 10), log_starts(8), last]);
+        after_deletion(opened(8, 20)).unwrap();
+        after_deletion(opened(5, 5)).expect("the log lost its tail");
         assert_eq!(
-            then(opened(0, 9)).unwrap_err(),
+            after_deletion(opened(0, 9)).unwrap_err(),
             "t-0: n1 reopened its log at start offset 0, but had deleted records before 8"
         );
-        judge(&[shows(1, 10), starts(8), cut(6, 2), opened(6, 9)]).expect("the log was truncated");
+        run_check(&[exposes(1, 10), log_starts(8), truncated(6, 2), opened(6, 9)])
+            .expect("the log was truncated");
         let mut check = DeletedStaysDeleted::default();
-        for event in [shows(1, 10), starts(8), opened(0, 9)] {
-            check.judge(0, &event, true).expect("the disk was corrupted");
+        for event in [exposes(1, 10), log_starts(8), opened(0, 9)] {
+            check.check_event(0, &event, true).expect("the disk was corrupted");
         }
     }
 }

@@ -11,32 +11,32 @@
 
 use std::collections::BTreeMap;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, at};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::partition::{PerPartition, get_or_default};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "each leader epoch of a partition is started by one broker in one boot, epochs never \
      decrease, and a leader appends only in its own epoch",
-    plain::<EpochMonotonic>,
+    without_argument::<EpochMonotonic>,
 );
 
 #[derive(Default)]
 struct EpochMonotonic {
-    places: Places<Epochs>,
+    partitions: PerPartition<Epochs>,
 }
 
 /// The epochs of a partition.
 #[derive(Default)]
 struct Epochs {
     /// The host that started each epoch.
-    begun: BTreeMap<i32, usize>,
-    hosts: BTreeMap<usize, Replica>,
+    leaders: BTreeMap<i32, usize>,
+    replicas: BTreeMap<usize, Replica>,
 }
 
 /// The epoch state of one replica.
@@ -45,80 +45,82 @@ struct Replica {
     /// The boot to which `is_leader` and `current_epoch` apply.
     boot: u32,
     /// The last epoch in which the replica was leader, in any boot.
-    led: Option<i32>,
+    last_led_epoch: Option<i32>,
     /// Whether the replica is still the leader in `last_led_epoch`.
-    leads: bool,
+    is_leader: bool,
     /// The latest epoch that the replica has seen in this boot.
-    knows: Option<i32>,
+    current_epoch: Option<i32>,
     /// The first offset of each epoch in the replica's log.
-    log: BTreeMap<i32, i64>,
+    epoch_starts: BTreeMap<i32, i64>,
 }
 
 impl Replica {
     /// Moves the replica to `epoch`. Fails if it has seen a later epoch in this boot.
-    fn enters(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
+    fn enter_epoch(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
         if self.boot != boot {
-            (self.boot, self.knows, self.leads) = (boot, None, false);
+            (self.boot, self.current_epoch, self.is_leader) = (boot, None, false);
         }
-        match self.knows.replace(epoch) {
+        match self.current_epoch.replace(epoch) {
             Some(known) if known > epoch => Err(format!("it had already seen epoch {known}")),
             _ => Ok(()),
         }
     }
 
     /// Records a batch of `epoch` at offset `first`. Fails if the log contains a later epoch.
-    fn appends(&mut self, epoch: i32, first: i64) -> Result<(), String> {
-        if let Some((last, _)) = self.log.last_key_value()
+    fn append(&mut self, epoch: i32, first: i64) -> Result<(), String> {
+        if let Some((last, _)) = self.epoch_starts.last_key_value()
             && *last > epoch
         {
             return Err(format!("its log already contains epoch {last}"));
         }
-        self.log.entry(epoch).or_insert(first);
+        self.epoch_starts.entry(epoch).or_insert(first);
         Ok(())
     }
 }
 
 impl Epochs {
-    fn begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), String> {
-        if let Some(who) = self.begun.insert(epoch, host) {
-            return Err(format!("{} had already started that epoch", node(who)));
+    fn on_leader_begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), String> {
+        if let Some(previous) = self.leaders.insert(epoch, host) {
+            return Err(format!("{} had already started that epoch", node_name(previous)));
         }
-        let replica = self.hosts.entry(host).or_default();
-        replica.enters(boot, epoch)?;
-        replica.leads = true;
-        match replica.led.replace(epoch) {
+        let replica = self.replicas.entry(host).or_default();
+        replica.enter_epoch(boot, epoch)?;
+        replica.is_leader = true;
+        match replica.last_led_epoch.replace(epoch) {
             Some(led) if led > epoch => Err(format!("it had already been leader in epoch {led}")),
             _ => Ok(()),
         }
     }
 
     /// Applies an event. On a violation, returns the event's epoch and the reason.
-    fn hears(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), (i32, String)> {
+    fn apply(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), (i32, String)> {
         match event {
             BrokerEvent::LeaderBegins { epoch, .. } => {
-                self.begins(host, boot, *epoch).map_err(|why| (*epoch, why))
+                self.on_leader_begins(host, boot, *epoch).map_err(|why| (*epoch, why))
             }
             BrokerEvent::LeaderEnds { epoch, .. } => {
-                let replica = self.hosts.entry(host).or_default();
-                replica.leads &= replica.led != Some(*epoch);
+                let replica = self.replicas.entry(host).or_default();
+                replica.is_leader &= replica.last_led_epoch != Some(*epoch);
                 Ok(())
             }
             BrokerEvent::FollowerBegins { epoch, .. } => {
-                let replica = self.hosts.entry(host).or_default();
-                replica.enters(boot, *epoch).map_err(|why| (*epoch, why))
+                let replica = self.replicas.entry(host).or_default();
+                replica.enter_epoch(boot, *epoch).map_err(|why| (*epoch, why))
             }
             BrokerEvent::LogOpened { end, .. } | BrokerEvent::Truncated { end, .. } => {
-                let log = &mut self.hosts.entry(host).or_default().log;
+                let log = &mut self.replicas.entry(host).or_default().epoch_starts;
                 log.retain(|_, first| *first < *end);
                 Ok(())
             }
             BrokerEvent::Appended { epoch, first, leads, .. } => {
-                let replica = self.hosts.entry(host).or_default();
-                let own = replica.leads && replica.boot == boot && replica.led == Some(*epoch);
+                let replica = self.replicas.entry(host).or_default();
+                let own = replica.is_leader
+                    && replica.boot == boot
+                    && replica.last_led_epoch == Some(*epoch);
                 if *leads && !own {
                     return Err((*epoch, "it does not lead in that epoch".into()));
                 }
-                replica.appends(*epoch, *first).map_err(|why| (*epoch, why))
+                replica.append(*epoch, *first).map_err(|why| (*epoch, why))
             }
             _ => Ok(()),
         }
@@ -126,7 +128,7 @@ impl Epochs {
 }
 
 /// Returns the event's partition and the verb that describes the event in a violation text.
-fn about(event: &BrokerEvent) -> Option<(&Place, &'static str)> {
+fn partition_and_verb(event: &BrokerEvent) -> Option<(&PartitionId, &'static str)> {
     match event {
         BrokerEvent::LeaderBegins { place, .. } => Some((place, "leads")),
         BrokerEvent::FollowerBegins { place, .. } => Some((place, "is a follower of")),
@@ -139,11 +141,11 @@ fn about(event: &BrokerEvent) -> Option<(&Place, &'static str)> {
 }
 
 impl EpochMonotonic {
-    fn judge(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
-        let Some((place, does)) = about(event) else { return Ok(()) };
-        let judged = at(&mut self.places, place).hears(host, boot, event);
-        judged.map_err(|(epoch, why)| {
-            let text = format!("{} {does} {place} in epoch {epoch}, but {why}", node(host));
+    fn check_event(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
+        let Some((place, verb)) = partition_and_verb(event) else { return Ok(()) };
+        let result = get_or_default(&mut self.partitions, place).apply(host, boot, event);
+        result.map_err(|(epoch, why)| {
+            let text = format!("{} {verb} {place} in epoch {epoch}, but {why}", node_name(host));
             Finding::at(host, text)
         })
     }
@@ -153,76 +155,88 @@ impl Check for EpochMonotonic {
     hears!(BrokerEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        fact.get().map_or(Ok(()), |event| self.judge(fact.host, fact.boot, event))
+        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{appended, begins, cut, opened, place};
+    use crate::broker::in_sync::tests::{appended, leader_begins, opened, place, truncated};
 
-    fn judge(facts: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = EpochMonotonic::default();
-        let mut each = facts.iter();
-        each.try_for_each(|(host, boot, event)| check.judge(*host, *boot, event))
+        let mut remaining = events.iter();
+        remaining
+            .try_for_each(|(host, boot, event)| check.check_event(*host, *boot, event))
             .map_err(|finding| finding.text)
     }
 
-    fn follows(epoch: i32) -> BrokerEvent {
+    fn follower_begins(epoch: i32) -> BrokerEvent {
         BrokerEvent::FollowerBegins { place: place(), epoch, leader: 1 }
     }
 
-    fn ends(epoch: i32) -> BrokerEvent {
+    fn leader_ends(epoch: i32) -> BrokerEvent {
         BrokerEvent::LeaderEnds { place: place(), epoch }
     }
 
     #[test]
     fn leader_changes_with_increasing_epochs_pass() {
-        let facts = [
-            (0, 1, begins(1, 0, &[1])),
+        let events = [
+            (0, 1, leader_begins(1, 0, &[1])),
             (0, 1, appended(1, 0, 4, 7)),
-            (1, 1, begins(2, 5, &[2])),
+            (1, 1, leader_begins(2, 5, &[2])),
             (0, 1, appended(1, 5, 6, 7)),
-            (0, 1, follows(2)),
-            (0, 1, cut(5, 2)),
+            (0, 1, follower_begins(2)),
+            (0, 1, truncated(5, 2)),
             (0, 2, opened(3)),
-            (0, 2, begins(4, 3, &[1])),
+            (0, 2, leader_begins(4, 3, &[1])),
             (0, 2, appended(4, 3, 3, 7)),
         ];
-        judge(&facts).unwrap();
-        judge(&[(0, 1, follows(5)), (0, 2, follows(4))])
+        run_check(&events).unwrap();
+        run_check(&[(0, 1, follower_begins(5)), (0, 2, follower_begins(4))])
             .expect("metadata may be stale after a restart");
     }
 
     #[test]
     fn epoch_is_started_only_once() {
-        let two = judge(&[(0, 1, begins(1, 0, &[1])), (1, 1, begins(1, 0, &[2]))]).unwrap_err();
+        let two =
+            run_check(&[(0, 1, leader_begins(1, 0, &[1])), (1, 1, leader_begins(1, 0, &[2]))])
+                .unwrap_err();
         assert_eq!(two, "n2 leads t-0 in epoch 1, but n1 had already started that epoch");
-        let again = judge(&[(0, 1, begins(1, 0, &[1])), (0, 2, begins(1, 0, &[1]))]);
+        let again =
+            run_check(&[(0, 1, leader_begins(1, 0, &[1])), (0, 2, leader_begins(1, 0, &[1]))]);
         assert!(again.is_err(), "not even by the same broker");
     }
 
     #[test]
     fn epoch_must_not_decrease() {
-        let led = judge(&[(0, 1, begins(3, 0, &[1])), (0, 2, begins(2, 0, &[1]))]).unwrap_err();
+        let led =
+            run_check(&[(0, 1, leader_begins(3, 0, &[1])), (0, 2, leader_begins(2, 0, &[1]))])
+                .unwrap_err();
         assert!(led.ends_with("it had already been leader in epoch 3"), "{led}");
-        let followed = judge(&[(0, 1, follows(3)), (0, 1, begins(2, 0, &[1]))]).unwrap_err();
+        let followed = run_check(&[(0, 1, follower_begins(3)), (0, 1, leader_begins(2, 0, &[1]))])
+            .unwrap_err();
         assert!(followed.ends_with("it had already seen epoch 3"), "{followed}");
     }
 
     #[test]
     fn leader_appends_only_in_own_epoch_and_in_epoch_order() {
-        let lead = begins(1, 0, &[1]);
-        assert!(judge(&[(0, 1, lead.clone()), (0, 1, appended(2, 0, 0, 7))]).is_err());
+        let lead = leader_begins(1, 0, &[1]);
+        assert!(run_check(&[(0, 1, lead.clone()), (0, 1, appended(2, 0, 0, 7))]).is_err());
         assert!(
-            judge(&[(0, 1, lead.clone()), (0, 1, ends(1)), (0, 1, appended(1, 0, 0, 7))]).is_err()
+            run_check(&[
+                (0, 1, lead.clone()),
+                (0, 1, leader_ends(1)),
+                (0, 1, appended(1, 0, 0, 7))
+            ])
+            .is_err()
         );
-        assert!(judge(&[(0, 1, lead.clone()), (0, 2, appended(1, 0, 0, 7))]).is_err());
-        let facts = [(0, 1, lead), (0, 1, appended(1, 0, 0, 7)), (0, 1, ends(1))];
-        judge(&facts).unwrap();
+        assert!(run_check(&[(0, 1, lead.clone()), (0, 2, appended(1, 0, 0, 7))]).is_err());
+        let events = [(0, 1, lead), (0, 1, appended(1, 0, 0, 7)), (0, 1, leader_ends(1))];
+        run_check(&events).unwrap();
         let mut log = Replica::default();
-        log.appends(4, 10).unwrap();
-        assert_eq!(log.appends(3, 11).unwrap_err(), "its log already contains epoch 4");
+        log.append(4, 10).unwrap();
+        assert_eq!(log.append(3, 11).unwrap_err(), "its log already contains epoch 4");
     }
 }

@@ -9,82 +9,86 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::GroupEvent;
-use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::check::{Check, Fact, Finding, LivenessStatus, View};
 use seed::event::KernelEvent;
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::enters;
-use crate::common::word::{eventually, plain};
+use crate::common::entry::{eventually, without_argument};
+use crate::common::phase::starts_phase;
 
-pub const WORD: CheckWord = eventually(
+pub const WORD: CheckDefinition = eventually(
     "after all faults are healed, and while clients keep running, the members of each consumer \
      group reach one generation in which every partition has an owner",
-    plain::<GroupSettles>,
+    without_argument::<GroupSettles>,
 );
 
 /// The members of one group, identified by their hosts.
 #[derive(Default)]
 struct Members {
     /// Each member's generation and assignment, or `None` while it waits for an assignment.
-    parts: BTreeMap<usize, Option<(i32, Vec<Place>)>>,
+    assignments: BTreeMap<usize, Option<(i32, Vec<PartitionId>)>>,
     /// Every partition that was ever assigned.
-    places: BTreeSet<Place>,
+    partitions: BTreeSet<PartitionId>,
     /// The members that have been active since the heal.
-    heard: BTreeSet<usize>,
+    active: BTreeSet<usize>,
     /// Whether the group has been stable at some point since the heal.
-    rested: bool,
+    has_stabilised: bool,
 }
 
 impl Members {
     /// Whether the rebalance is complete and every member with partitions has been active since the
     /// heal.
-    fn rests(&self) -> bool {
-        let works =
-            |part: &Option<(i32, Vec<Place>)>| part.as_ref().is_some_and(|p| !p.1.is_empty());
-        let mut working = self.parts.iter().filter(|(_, part)| works(part));
-        !self.parts.is_empty()
-            && self.lacks().is_none()
-            && working.all(|(host, _)| self.heard.contains(host))
+    fn is_stable(&self) -> bool {
+        let has_partitions = |assignment: &Option<(i32, Vec<PartitionId>)>| {
+            assignment.as_ref().is_some_and(|p| !p.1.is_empty())
+        };
+        let mut owners =
+            self.assignments.iter().filter(|(_, assignment)| has_partitions(assignment));
+        !self.assignments.is_empty()
+            && self.incomplete_reason().is_none()
+            && owners.all(|(host, _)| self.active.contains(host))
     }
 
     /// Returns the reason why the rebalance is incomplete, if it is.
-    fn lacks(&self) -> Option<String> {
-        let waits = self.parts.iter().find(|(_, part)| part.is_none());
-        if let Some((host, _)) = waits {
+    fn incomplete_reason(&self) -> Option<String> {
+        let waiting = self.assignments.iter().find(|(_, assignment)| assignment.is_none());
+        if let Some((host, _)) = waiting {
             return Some(format!("client {host} is still waiting for its assignment"));
         }
-        let parts: Vec<&(i32, Vec<Place>)> = self.parts.values().flatten().collect();
-        let newest = parts.iter().map(|(generation, _)| *generation).max()?;
-        if parts.iter().any(|(generation, _)| *generation < newest) {
+        let assignments: Vec<&(i32, Vec<PartitionId>)> =
+            self.assignments.values().flatten().collect();
+        let newest = assignments.iter().map(|(generation, _)| *generation).max()?;
+        if assignments.iter().any(|(generation, _)| *generation < newest) {
             return Some(format!("not all members are in generation {newest}"));
         }
-        let owned: BTreeSet<&Place> = parts.iter().flat_map(|(_, places)| places).collect();
-        let free = self.places.iter().find(|place| !owned.contains(place));
-        free.map(|place| format!("{place} has no owner"))
+        let owned: BTreeSet<&PartitionId> =
+            assignments.iter().flat_map(|(_, places)| places).collect();
+        let unowned = self.partitions.iter().find(|place| !owned.contains(place));
+        unowned.map(|place| format!("{place} has no owner"))
     }
 }
 
 #[derive(Default)]
 struct GroupSettles {
     groups: BTreeMap<Arc<str>, Members>,
-    healed: bool,
+    is_healed: bool,
     /// Whether there was any group event after the heal.
-    goes_on: bool,
+    is_active_after_heal: bool,
 }
 
 impl GroupSettles {
-    fn note(&mut self, host: usize, event: &GroupEvent) {
-        self.goes_on |= self.healed;
+    fn on_group_event(&mut self, host: usize, event: &GroupEvent) {
+        self.is_active_after_heal |= self.is_healed;
         if let GroupEvent::Committed { group, .. } | GroupEvent::Found { group, .. } = event
             && let Some(members) = self.groups.get_mut(group)
         {
-            members.heard.insert(host);
-            members.rested |= self.healed && members.rests();
+            members.active.insert(host);
+            members.has_stabilised |= self.is_healed && members.is_stable();
         }
-        let (group, part) = match event {
+        let (group, assignment) = match event {
             GroupEvent::Joins { group } => (group, Some(None)),
             GroupEvent::Assigned { group, generation, places, .. } => {
                 (group, Some(Some((*generation, places.clone()))))
@@ -93,32 +97,32 @@ impl GroupSettles {
             _ => return,
         };
         let members = self.groups.entry(group.clone()).or_default();
-        match part {
-            Some(part) => {
-                members.heard.insert(host);
-                members.places.extend(part.iter().flat_map(|(_, places)| places.clone()));
-                members.parts.insert(host, part);
+        match assignment {
+            Some(assignment) => {
+                members.active.insert(host);
+                members.partitions.extend(assignment.iter().flat_map(|(_, places)| places.clone()));
+                members.assignments.insert(host, assignment);
             }
-            None => drop(members.parts.remove(&host)),
+            None => drop(members.assignments.remove(&host)),
         }
-        members.rested |= self.healed && members.rests();
+        members.has_stabilised |= self.is_healed && members.is_stable();
     }
 
-    fn heals(&mut self) {
-        self.healed = true;
+    fn on_heal(&mut self) {
+        self.is_healed = true;
         for members in self.groups.values_mut() {
-            members.heard.clear();
+            members.active.clear();
         }
     }
 
-    fn stands(&self) -> Standing {
-        let awaits = |(group, members): (&Arc<str>, &Members)| {
-            let why = members.lacks().unwrap_or_else(|| "it has no members".into());
-            (!members.rested).then(|| format!("group {group} did not stabilise: {why}"))
+    fn current_standing(&self) -> LivenessStatus {
+        let describe_unstable = |(group, members): (&Arc<str>, &Members)| {
+            let why = members.incomplete_reason().unwrap_or_else(|| "it has no members".into());
+            (!members.has_stabilised).then(|| format!("group {group} did not stabilise: {why}"))
         };
-        match self.groups.iter().find_map(awaits).filter(|_| self.goes_on) {
-            Some(text) => Standing::Awaits(text),
-            None => Standing::Holds,
+        match self.groups.iter().find_map(describe_unstable).filter(|_| self.is_active_after_heal) {
+            Some(text) => LivenessStatus::Awaits(text),
+            None => LivenessStatus::Holds,
         }
     }
 }
@@ -127,15 +131,15 @@ impl Check for GroupSettles {
     hears!(KernelEvent, GroupEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        if enters(fact, "heal") {
-            self.heals();
+        if starts_phase(fact, "heal") {
+            self.on_heal();
         }
-        fact.get().into_iter().for_each(|event| self.note(fact.host, event));
+        fact.get().into_iter().for_each(|event| self.on_group_event(fact.host, event));
         Ok(())
     }
 
-    fn standing(&self, _: &View<'_>) -> Standing {
-        self.stands()
+    fn standing(&self, _: &View<'_>) -> LivenessStatus {
+        self.current_standing()
     }
 
     fn evidence(&self, view: &View<'_>) -> Evidence {
@@ -159,30 +163,30 @@ mod tests {
     fn group_is_stable_when_all_members_and_partitions_are_assigned() {
         let mut check = GroupSettles::default();
         let group: Arc<str> = "g".into();
-        let given = |generation, partitions: std::ops::Range<u32>| GroupEvent::Assigned {
+        let assigned = |generation, partitions: std::ops::Range<u32>| GroupEvent::Assigned {
             group: group.clone(),
             generation,
             member: "m".into(),
-            places: partitions.map(|at| Place::new("t", at)).collect(),
+            places: partitions.map(|at| PartitionId::new("t", at)).collect(),
         };
-        let awaits = |check: &GroupSettles| match check.stands() {
-            Standing::Awaits(text) => text,
+        let pending = |check: &GroupSettles| match check.current_standing() {
+            LivenessStatus::Awaits(text) => text,
             _ => String::new(),
         };
-        check.note(1, &given(1, 0..2));
-        check.note(2, &GroupEvent::Joins { group: group.clone() });
-        check.heals();
-        assert_eq!(awaits(&check), "", "no group event since the heal");
-        check.note(1, &GroupEvent::Joins { group: group.clone() });
+        check.on_group_event(1, &assigned(1, 0..2));
+        check.on_group_event(2, &GroupEvent::Joins { group: group.clone() });
+        check.on_heal();
+        assert_eq!(pending(&check), "", "no group event since the heal");
+        check.on_group_event(1, &GroupEvent::Joins { group: group.clone() });
         assert_eq!(
-            awaits(&check),
+            pending(&check),
             "group g did not stabilise: client 1 is still waiting for its assignment"
         );
-        check.note(1, &given(2, 0..1));
-        check.note(2, &given(2, 0..0));
-        assert_eq!(awaits(&check), "group g did not stabilise: t-1 has no owner");
-        check.note(2, &given(2, 1..2));
-        check.note(2, &GroupEvent::Joins { group: group.clone() });
-        assert_eq!(awaits(&check), "", "the group was stable once");
+        check.on_group_event(1, &assigned(2, 0..1));
+        check.on_group_event(2, &assigned(2, 0..0));
+        assert_eq!(pending(&check), "group g did not stabilise: t-1 has no owner");
+        check.on_group_event(2, &assigned(2, 1..2));
+        check.on_group_event(2, &GroupEvent::Joins { group: group.clone() });
+        assert_eq!(pending(&check), "", "the group was stable once");
     }
 }

@@ -14,69 +14,77 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, Since, at, begins_anew};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "the high watermark that consumers see never decreases, even across leader changes and \
      restarts",
-    plain::<HighWatermarkMonotonic>,
+    without_argument::<HighWatermarkMonotonic>,
 );
 
 /// The lowest and highest high watermark exposed in an epoch, and the host that exposed the
 /// highest.
 #[derive(Clone, Copy)]
-struct Shown {
-    least: i64,
-    most: i64,
+struct WatermarkRange {
+    min: i64,
+    max: i64,
     host: usize,
 }
 
 #[derive(Default)]
 struct Watermarks {
-    since: Since,
-    epochs: BTreeMap<i32, Shown>,
+    floor: EpochFloor,
+    epochs: BTreeMap<i32, WatermarkRange>,
 }
 
 impl Watermarks {
-    fn anew(&mut self, epoch: i32) {
-        self.since.anew(epoch);
-        let since = self.since;
-        self.epochs.retain(|epoch, _| since.counts(*epoch));
+    fn reset_history(&mut self, epoch: i32) {
+        self.floor.raise(epoch);
+        let floor = self.floor;
+        self.epochs.retain(|epoch, _| floor.includes(*epoch));
     }
 
     /// Checks a high watermark `end` that a leader exposes. Within an epoch it may decrease only if
     /// `is_response`, because fetch responses can be reordered but watermark updates cannot.
-    fn shows(&mut self, host: usize, epoch: i32, end: i64, answers: bool) -> Result<(), String> {
-        if !self.since.counts(epoch) {
+    fn expose(
+        &mut self,
+        host: usize,
+        epoch: i32,
+        end: i64,
+        is_response: bool,
+    ) -> Result<(), String> {
+        if !self.floor.includes(epoch) {
             return Ok(());
         }
-        let who = |shown: &Shown, epoch: i32| format!("{} in epoch {epoch}", node(shown.host));
-        if let Some((before, shown)) = self.epochs.range(..epoch).next_back()
-            && shown.most > end
+        let describe = |range: &WatermarkRange, epoch: i32| {
+            format!("{} in epoch {epoch}", node_name(range.host))
+        };
+        if let Some((before, range)) = self.epochs.range(..epoch).next_back()
+            && range.max > end
         {
-            return Err(format!("{} had already exposed {}", who(shown, *before), shown.most));
+            return Err(format!("{} had already exposed {}", describe(range, *before), range.max));
         }
-        if let Some((after, shown)) = self.epochs.range(epoch + 1..).next()
-            && shown.least < end
+        if let Some((after, range)) = self.epochs.range(epoch + 1..).next()
+            && range.min < end
         {
             return Err(format!(
                 "its successor {} started with only {}",
-                who(shown, *after),
-                shown.least
+                describe(range, *after),
+                range.min
             ));
         }
-        let new = Shown { least: end, most: end, host };
-        let shown = self.epochs.entry(epoch).or_insert(new);
-        if !answers && end < shown.most {
-            return Err(format!("it had already exposed {}", shown.most));
+        let new = WatermarkRange { min: end, max: end, host };
+        let range = self.epochs.entry(epoch).or_insert(new);
+        if !is_response && end < range.max {
+            return Err(format!("it had already exposed {}", range.max));
         }
-        shown.least = shown.least.min(end);
-        if end > shown.most {
-            *shown = Shown { least: shown.least, ..new };
+        range.min = range.min.min(end);
+        if end > range.max {
+            *range = WatermarkRange { min: range.min, ..new };
         }
         Ok(())
     }
@@ -84,12 +92,12 @@ impl Watermarks {
 
 #[derive(Default)]
 struct HighWatermarkMonotonic {
-    places: Places<Watermarks>,
+    partitions: PerPartition<Watermarks>,
 }
 
 impl HighWatermarkMonotonic {
-    fn judge(&mut self, host: usize, event: &BrokerEvent) -> Result<(), Finding> {
-        let (place, epoch, end, answers) = match event {
+    fn check_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), Finding> {
+        let (place, epoch, end, is_response) = match event {
             BrokerEvent::Watermark { place, epoch, end, leads: true } => {
                 (place, *epoch, *end, false)
             }
@@ -98,11 +106,11 @@ impl HighWatermarkMonotonic {
             }
             _ => return Ok(()),
         };
-        at(&mut self.places, place).shows(host, epoch, end, answers).map_err(|why| {
+        get_or_default(&mut self.partitions, place).expose(host, epoch, end, is_response).map_err(|why| {
             let text = format!(
                 "{} exposed an out-of-order high watermark for {place}: {end} in epoch {epoch}; \
                  {why}",
-                node(host)
+                node_name(host)
             );
             Finding::at(host, text)
         })
@@ -113,58 +121,59 @@ impl Check for HighWatermarkMonotonic {
     hears!(BrokerEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = begins_anew(fact, view) {
-            at(&mut self.places, place).anew(epoch);
+        if let Some((place, epoch)) = history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).reset_history(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.judge(fact.host, event))
+        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{served, shows};
+    use crate::broker::in_sync::tests::{exposes, served};
 
-    fn judge(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = HighWatermarkMonotonic::default();
-        let judged = facts.iter().try_for_each(|(host, event)| check.judge(*host, event));
-        judged.map_err(|finding| finding.text)
+        let result = events.iter().try_for_each(|(host, event)| check.check_event(*host, event));
+        result.map_err(|finding| finding.text)
     }
 
     #[test]
     fn watermarks_ordered_by_epoch_pass() {
-        let facts = [
-            (0, shows(1, 10)),
+        let events = [
+            (0, exposes(1, 10)),
             (0, served(1, 4, 10)),
-            (1, shows(2, 12)),
-            (0, shows(1, 12)),
+            (1, exposes(2, 12)),
+            (0, exposes(1, 12)),
             (0, served(1, 4, 11)),
-            (2, shows(5, 12)),
+            (2, exposes(5, 12)),
             (2, served(5, 4, 12)),
         ];
-        judge(&facts).unwrap();
+        run_check(&events).unwrap();
     }
 
     #[test]
     fn decreasing_watermark_is_a_violation() {
-        let own = judge(&[(0, shows(1, 10)), (0, shows(1, 9))]).unwrap_err();
+        let own = run_check(&[(0, exposes(1, 10)), (0, exposes(1, 9))]).unwrap_err();
         assert_eq!(
             own,
             "n1 exposed an out-of-order high watermark for t-0: 9 in epoch 1; it had already \
              exposed 10"
         );
-        let next = judge(&[(0, shows(1, 10)), (1, shows(3, 9))]).unwrap_err();
+        let next = run_check(&[(0, exposes(1, 10)), (1, exposes(3, 9))]).unwrap_err();
         assert_eq!(
             next,
             "n2 exposed an out-of-order high watermark for t-0: 9 in epoch 3; n1 in epoch 1 had \
              already exposed 10"
         );
-        assert!(judge(&[(0, shows(1, 10)), (1, served(3, 2, 9))]).is_err());
+        assert!(run_check(&[(0, exposes(1, 10)), (1, served(3, 2, 9))]).is_err());
     }
 
     #[test]
     fn old_leader_passing_successors_first_watermark_is_a_violation() {
-        let old = judge(&[(0, shows(1, 10)), (1, shows(3, 10)), (0, shows(1, 11))]).unwrap_err();
+        let old = run_check(&[(0, exposes(1, 10)), (1, exposes(3, 10)), (0, exposes(1, 11))])
+            .unwrap_err();
         assert_eq!(
             old,
             "n1 exposed an out-of-order high watermark for t-0: 11 in epoch 1; its successor n2 \
@@ -175,10 +184,10 @@ mod tests {
     #[test]
     fn check_starts_over_after_history_reset() {
         let mut marks = Watermarks::default();
-        marks.shows(0, 1, 10, false).unwrap();
-        marks.anew(2);
-        marks.shows(1, 2, 3, false).unwrap();
-        marks.shows(0, 1, 20, false).expect("epochs before the reset are ignored");
-        assert!(marks.shows(2, 3, 2, false).is_err());
+        marks.expose(0, 1, 10, false).unwrap();
+        marks.reset_history(2);
+        marks.expose(1, 2, 3, false).unwrap();
+        marks.expose(0, 1, 20, false).expect("epochs before the reset are ignored");
+        assert!(marks.expose(2, 3, 2, false).is_err());
     }
 }

@@ -8,67 +8,69 @@
 
 use std::collections::BTreeMap;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::BrokerEvent;
 
-use crate::broker::partition::{Places, Since, at, host_of};
+use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, host_of};
 
 /// The ISRs and durable log ends of all partitions.
 #[derive(Default)]
-pub(crate) struct InSync {
-    places: Places<Copies>,
+pub(crate) struct IsrTracker {
+    partitions: PerPartition<Replicas>,
 }
 
 /// The replicas of one partition.
 #[derive(Default)]
-struct Copies {
+struct Replicas {
     /// The first offset that is not durable, by host.
     durable: BTreeMap<usize, i64>,
     /// The hosts that are leaders, or were when they died.
-    leads: BTreeMap<usize, Leads>,
-    since: Since,
+    leaders: BTreeMap<usize, LeaderView>,
+    floor: EpochFloor,
 }
 
 /// The epoch and ISR according to one leader.
-struct Leads {
+struct LeaderView {
     epoch: i32,
     isr: Vec<i32>,
 }
 
-impl InSync {
+impl IsrTracker {
     /// Ignores epochs before `epoch`, whose leader may lack previously committed records.
-    pub(crate) fn anew(&mut self, place: &Place, epoch: i32) {
-        at(&mut self.places, place).since.anew(epoch);
+    pub(crate) fn reset_history(&mut self, place: &PartitionId, epoch: i32) {
+        get_or_default(&mut self.partitions, place).floor.raise(epoch);
     }
 
     /// Updates the state from an event that the broker on `host` emitted.
-    pub(crate) fn notes(&mut self, host: usize, event: &BrokerEvent) {
+    pub(crate) fn observe(&mut self, host: usize, event: &BrokerEvent) {
         match event {
             BrokerEvent::LogOpened { place, end, .. } => {
-                let copies = at(&mut self.places, place);
-                copies.durable.insert(host, *end);
-                copies.leads.remove(&host);
+                let replicas = get_or_default(&mut self.partitions, place);
+                replicas.durable.insert(host, *end);
+                replicas.leaders.remove(&host);
             }
             BrokerEvent::Synced { place, end, .. } | BrokerEvent::Unsynced { place, end } => {
-                at(&mut self.places, place).durable.insert(host, *end);
+                get_or_default(&mut self.partitions, place).durable.insert(host, *end);
             }
             BrokerEvent::Truncated { place, end, .. } => {
-                let durable = at(&mut self.places, place).durable.entry(host).or_default();
+                let durable =
+                    get_or_default(&mut self.partitions, place).durable.entry(host).or_default();
                 *durable = (*durable).min(*end);
             }
             BrokerEvent::LogStarts { place, start } => {
                 // A log that ended before `start` now restarts there, so it lacks no retained
                 // record.
-                let durable = at(&mut self.places, place).durable.entry(host).or_default();
+                let durable =
+                    get_or_default(&mut self.partitions, place).durable.entry(host).or_default();
                 *durable = (*durable).max(*start);
             }
             BrokerEvent::LeaderBegins { place, epoch, isr, .. }
             | BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
-                let leads = Leads { epoch: *epoch, isr: isr.clone() };
-                at(&mut self.places, place).leads.insert(host, leads);
+                let leads = LeaderView { epoch: *epoch, isr: isr.clone() };
+                get_or_default(&mut self.partitions, place).leaders.insert(host, leads);
             }
             BrokerEvent::LeaderEnds { place, epoch } => {
-                let leads = &mut at(&mut self.places, place).leads;
+                let leads = &mut get_or_default(&mut self.partitions, place).leaders;
                 if leads.get(&host).is_some_and(|leads| leads.epoch == *epoch) {
                     leads.remove(&host);
                 }
@@ -78,31 +80,38 @@ impl InSync {
     }
 
     /// Returns the first offset that is not durable in `broker`'s log.
-    pub(crate) fn durable(&self, place: &Place, broker: i32) -> i64 {
-        let copies = self.places.get(place);
-        copies.and_then(|c| c.durable.get(&host_of(broker))).copied().unwrap_or(0)
+    pub(crate) fn durable_end(&self, place: &PartitionId, broker: i32) -> i64 {
+        let replicas = self.partitions.get(place);
+        replicas.and_then(|c| c.durable.get(&host_of(broker))).copied().unwrap_or(0)
     }
 
     /// Returns the ISR according to `host`, if it is the leader in `epoch`.
-    pub(crate) fn counted(&self, place: &Place, host: usize, epoch: i32) -> Option<&[i32]> {
-        let leads = self.places.get(place)?.leads.get(&host)?;
-        (leads.epoch == epoch).then_some(leads.isr.as_slice())
+    pub(crate) fn leader_isr(
+        &self,
+        place: &PartitionId,
+        host: usize,
+        epoch: i32,
+    ) -> Option<&[i32]> {
+        let leader = self.partitions.get(place)?.leaders.get(&host)?;
+        (leader.epoch == epoch).then_some(leader.isr.as_slice())
     }
 
     /// Returns a member of the leader's ISR whose log is not durable up to `end`, with its durable
     /// log end. Hosts with corrupted disks are ignored.
-    pub(crate) fn lacks(
+    pub(crate) fn find_lagging(
         &self,
-        (place, host, epoch): (&Place, usize, i32),
+        (place, host, epoch): (&PartitionId, usize, i32),
         end: i64,
-        harmed: impl Fn(usize) -> bool,
+        is_corrupted: impl Fn(usize) -> bool,
     ) -> Option<(i32, i64)> {
-        if !self.places.get(place)?.since.counts(epoch) {
+        if !self.partitions.get(place)?.floor.includes(epoch) {
             return None;
         }
-        let isr = self.counted(place, host, epoch)?;
-        let all = isr.iter().map(|broker| (*broker, self.durable(place, *broker)));
-        all.filter(|(_, durable)| *durable < end).find(|(broker, _)| !harmed(host_of(*broker)))
+        let isr = self.leader_isr(place, host, epoch)?;
+        let durable_ends = isr.iter().map(|broker| (*broker, self.durable_end(place, *broker)));
+        durable_ends
+            .filter(|(_, durable)| *durable < end)
+            .find(|(broker, _)| !is_corrupted(host_of(*broker)))
     }
 }
 
@@ -111,18 +120,18 @@ pub(crate) mod tests {
     use super::*;
 
     /// The partition that the broker checks' tests use.
-    pub(crate) fn place() -> Place {
-        Place::new("t", 0)
+    pub(crate) fn place() -> PartitionId {
+        PartitionId::new("t", 0)
     }
 
     /// A broker becomes leader with log end `end` and the given ISR.
-    pub(crate) fn begins(epoch: i32, end: i64, isr: &[i32]) -> BrokerEvent {
+    pub(crate) fn leader_begins(epoch: i32, end: i64, isr: &[i32]) -> BrokerEvent {
         let isr = isr.to_vec();
         BrokerEvent::LeaderBegins { place: place(), epoch, end, isr, unclean: false }
     }
 
     /// The leader's ISR changes to the brokers in `ends`, which holds (broker, log end) pairs.
-    pub(crate) fn changed(epoch: i32, ends: &[(i32, i64)], watermark: i64) -> BrokerEvent {
+    pub(crate) fn isr_changed(epoch: i32, ends: &[(i32, i64)], watermark: i64) -> BrokerEvent {
         let isr = ends.iter().map(|(broker, _)| *broker).collect();
         let ends = ends.to_vec();
         BrokerEvent::IsrChanged { place: place(), epoch, isr, ends, watermark }
@@ -139,12 +148,12 @@ pub(crate) mod tests {
     }
 
     /// A log is truncated to `end`.
-    pub(crate) fn cut(end: i64, epoch: i32) -> BrokerEvent {
+    pub(crate) fn truncated(end: i64, epoch: i32) -> BrokerEvent {
         BrokerEvent::Truncated { place: place(), end, epoch }
     }
 
     /// The records before `start` are deleted.
-    pub(crate) fn starts(start: i64) -> BrokerEvent {
+    pub(crate) fn log_starts(start: i64) -> BrokerEvent {
         BrokerEvent::LogStarts { place: place(), start }
     }
 
@@ -169,7 +178,7 @@ pub(crate) mod tests {
     }
 
     /// A leader exposes `end` as its high watermark.
-    pub(crate) fn shows(epoch: i32, end: i64) -> BrokerEvent {
+    pub(crate) fn exposes(epoch: i32, end: i64) -> BrokerEvent {
         BrokerEvent::Watermark { place: place(), epoch, end, leads: true }
     }
 
@@ -187,24 +196,28 @@ pub(crate) mod tests {
         BrokerEvent::Acked { place, epoch, first: last, last, acks, isr, min_isr, repeated }
     }
 
-    fn ledger() -> InSync {
-        let mut ledger = InSync::default();
-        ledger.notes(0, &begins(3, 0, &[1, 2]));
-        ledger.notes(0, &synced(20));
-        ledger.notes(1, &synced(10));
-        ledger
+    fn fixture() -> IsrTracker {
+        let mut tracker = IsrTracker::default();
+        tracker.observe(0, &leader_begins(3, 0, &[1, 2]));
+        tracker.observe(0, &synced(20));
+        tracker.observe(1, &synced(10));
+        tracker
     }
 
     #[test]
     fn lagging_replica_is_found_within_isr() {
-        let ledger = ledger();
+        let tracker = fixture();
         let t = place();
-        assert_eq!(ledger.lacks((&t, 0, 3), 10, |_| false), None);
-        assert_eq!(ledger.lacks((&t, 0, 3), 11, |_| false), Some((2, 10)));
-        assert_eq!(ledger.lacks((&t, 0, 3), 21, |_| false), Some((1, 20)));
-        assert_eq!(ledger.lacks((&t, 0, 3), 11, |host| host == 1), None, "n2's disk is corrupted");
+        assert_eq!(tracker.find_lagging((&t, 0, 3), 10, |_| false), None);
+        assert_eq!(tracker.find_lagging((&t, 0, 3), 11, |_| false), Some((2, 10)));
+        assert_eq!(tracker.find_lagging((&t, 0, 3), 21, |_| false), Some((1, 20)));
         assert_eq!(
-            ledger.lacks((&t, 0, 4), 11, |_| false),
+            tracker.find_lagging((&t, 0, 3), 11, |host| host == 1),
+            None,
+            "n2's disk is corrupted"
+        );
+        assert_eq!(
+            tracker.find_lagging((&t, 0, 4), 11, |_| false),
             None,
             "n1 is not the leader in epoch 4"
         );
@@ -212,21 +225,21 @@ pub(crate) mod tests {
 
     #[test]
     fn truncation_and_restart_change_durable_end() {
-        let mut ledger = ledger();
+        let mut tracker = fixture();
         let t = place();
-        ledger.notes(1, &cut(15, 3));
-        assert_eq!(ledger.durable(&t, 2), 10);
-        ledger.notes(1, &cut(5, 3));
-        assert_eq!(ledger.durable(&t, 2), 5);
-        ledger.notes(0, &opened(18));
-        assert_eq!((ledger.durable(&t, 1), ledger.counted(&t, 0, 3)), (18, None));
+        tracker.observe(1, &truncated(15, 3));
+        assert_eq!(tracker.durable_end(&t, 2), 10);
+        tracker.observe(1, &truncated(5, 3));
+        assert_eq!(tracker.durable_end(&t, 2), 5);
+        tracker.observe(0, &opened(18));
+        assert_eq!((tracker.durable_end(&t, 1), tracker.leader_isr(&t, 0, 3)), (18, None));
     }
 
     #[test]
     fn epochs_before_history_reset_are_ignored() {
-        let mut ledger = ledger();
+        let mut tracker = fixture();
         let t = place();
-        ledger.anew(&t, 4);
-        assert_eq!(ledger.lacks((&t, 0, 3), 11, |_| false), None);
+        tracker.reset_history(&t, 4);
+        assert_eq!(tracker.find_lagging((&t, 0, 3), 11, |_| false), None);
     }
 }

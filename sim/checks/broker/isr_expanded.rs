@@ -8,16 +8,17 @@ use std::cmp::Ordering;
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::isr_shrunk::changes;
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::broker::isr_shrunk::isr_size_changes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord = sometimes("a replica that had fallen behind rejoined the ISR", |a| {
-    seen::<BrokerEvent>(a, sees())
-});
+pub const WORD: CheckDefinition =
+    sometimes("a replica that had fallen behind rejoined the ISR", |a| {
+        event_counter::<BrokerEvent>(a, predicate())
+    });
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    changes(Ordering::Greater)
+fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
+    isr_size_changes(Ordering::Greater)
 }

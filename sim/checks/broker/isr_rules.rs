@@ -19,14 +19,17 @@ use std::collections::BTreeSet;
 
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::in_sync::InSync;
-use crate::broker::partition::{Places, Since, at, begins_anew, broker_on, harmed, host_of, list};
-use crate::common::node::node;
-use crate::common::word::always;
+use crate::broker::in_sync::IsrTracker;
+use crate::broker::partition::{
+    EpochFloor, PerPartition, broker_names, broker_on, get_or_default, has_corrupted_disk,
+    history_reset, host_of,
+};
+use crate::common::entry::always;
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
      replica joins the ISR or becomes leader while it lacks records visible to consumers; \
      `unclean` in parentheses allows unclean leader elections",
@@ -36,7 +39,7 @@ pub const WORD: CheckWord = always(
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     match argument {
         None => Ok(Box::new(IsrRules::default())),
-        Some("unclean") => Ok(Box::new(IsrRules { unclean: true, ..IsrRules::default() })),
+        Some("unclean") => Ok(Box::new(IsrRules { allows_unclean: true, ..IsrRules::default() })),
         Some(text) => Err(format!("expected `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
     }
 }
@@ -44,61 +47,61 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 /// The replicas that may be in a partition's ISR.
 #[derive(Default)]
 struct Partition {
-    since: Since,
+    floor: EpochFloor,
     /// The latest epoch that a leader has started.
     epoch: i32,
     /// The ISR according to the latest leader. Empty until the first leader starts.
-    counted: Vec<i32>,
+    isr: Vec<i32>,
     /// The brokers in ISRs that the leader has proposed since `isr` last changed.
-    asked: BTreeSet<i32>,
+    proposed: BTreeSet<i32>,
     /// The highest high watermark that any leader has exposed.
-    shown: i64,
+    max_watermark: i64,
 }
 
 impl Partition {
-    fn begins(
+    fn on_leader_begins(
         &mut self,
         host: usize,
         epoch: i32,
         isr: &[i32],
         unclean: bool,
     ) -> Result<(), String> {
-        let me = broker_on(host);
-        if !isr.contains(&me) {
+        let leader = broker_on(host);
+        if !isr.contains(&leader) {
             return Err(format!(
                 "became leader but is not in its own ISR; the ISR is {}",
-                list(isr)
+                broker_names(isr)
             ));
         }
         if epoch < self.epoch {
             return Ok(());
         }
-        let known = !self.counted.is_empty();
-        let was = self.counted.contains(&me) || self.asked.contains(&me);
-        let before = std::mem::replace(&mut self.counted, isr.to_vec());
+        let had_leader = !self.isr.is_empty();
+        let was_in_isr = self.isr.contains(&leader) || self.proposed.contains(&leader);
+        let before = std::mem::replace(&mut self.isr, isr.to_vec());
         self.epoch = epoch;
-        self.asked.clear();
-        match known && !was && !unclean {
+        self.proposed.clear();
+        match had_leader && !was_in_isr && !unclean {
             true => Err(format!(
                 "became leader but was not in the previous ISR; that ISR was {}",
-                list(&before)
+                broker_names(&before)
             )),
             false => Ok(()),
         }
     }
 
     /// Forgets an ISR from before `epoch`, because it belonged to a deleted topic.
-    fn deleted(&mut self, epoch: i32) {
+    fn on_topic_deleted(&mut self, epoch: i32) {
         if self.epoch < epoch {
-            self.counted.clear();
-            self.asked.clear();
+            self.isr.clear();
+            self.proposed.clear();
         }
     }
 
-    fn changes(&mut self, epoch: i32, isr: &[i32]) {
+    fn on_isr_changed(&mut self, epoch: i32, isr: &[i32]) {
         if epoch == self.epoch {
-            self.counted = isr.to_vec();
-            self.asked.clear();
+            self.isr = isr.to_vec();
+            self.proposed.clear();
         }
     }
 }
@@ -106,60 +109,60 @@ impl Partition {
 #[derive(Default)]
 struct IsrRules {
     /// Whether unclean leader elections are allowed.
-    unclean: bool,
-    in_sync: InSync,
-    places: Places<Partition>,
+    allows_unclean: bool,
+    in_sync: IsrTracker,
+    partitions: PerPartition<Partition>,
 }
 
 impl IsrRules {
-    fn anew(&mut self, place: &broker::Place, epoch: i32) {
-        self.in_sync.anew(place, epoch);
-        let partition = at(&mut self.places, place);
-        partition.since.anew(epoch);
-        partition.shown = 0;
+    fn reset_history(&mut self, place: &broker::PartitionId, epoch: i32) {
+        self.in_sync.reset_history(place, epoch);
+        let partition = get_or_default(&mut self.partitions, place);
+        partition.floor.raise(epoch);
+        partition.max_watermark = 0;
     }
 
     /// Returns a violation text if the ISR change adds a replica that lacks records below the high
     /// watermark.
-    fn joins_early(
+    fn check_joins(
         &self,
         (host, event): (usize, &BrokerEvent),
-        harmed: impl Fn(usize) -> bool,
+        is_corrupted: impl Fn(usize) -> bool,
     ) -> Option<String> {
         let BrokerEvent::IsrChanged { place, epoch, isr, ends, watermark } = event else {
             return None;
         };
-        let partition = self.places.get(place)?;
-        if !partition.since.counts(*epoch) {
+        let partition = self.partitions.get(place)?;
+        if !partition.floor.includes(*epoch) {
             return None;
         }
-        let counted = self.in_sync.counted(place, host, *epoch).unwrap_or(&[]);
-        let joins = isr.iter().filter(|b| !counted.contains(b) && !harmed(host_of(**b)));
-        for broker in joins.filter(|b| **b != broker_on(host)) {
-            let known = ends.iter().find(|(b, _)| b == broker).map_or(0, |(_, end)| *end);
-            if known < *watermark {
+        let old_isr = self.in_sync.leader_isr(place, host, *epoch).unwrap_or(&[]);
+        let joining = isr.iter().filter(|b| !old_isr.contains(b) && !is_corrupted(host_of(**b)));
+        for broker in joining.filter(|b| **b != broker_on(host)) {
+            let known_end = ends.iter().find(|(b, _)| b == broker).map_or(0, |(_, end)| *end);
+            if known_end < *watermark {
                 return Some(format!(
-                    "added n{broker} to the ISR with a known log end of only {known}; the high \
+                    "added n{broker} to the ISR with a known log end of only {known_end}; the high \
                      watermark is {watermark}"
                 ));
             }
-            let durable = self.in_sync.durable(place, *broker);
-            if durable < partition.shown {
+            let durable = self.in_sync.durable_end(place, *broker);
+            if durable < partition.max_watermark {
                 return Some(format!(
                     "added n{broker} to the ISR although it is durable only before offset \
                      {durable}; the high watermark had reached {}",
-                    partition.shown
+                    partition.max_watermark
                 ));
             }
         }
         None
     }
 
-    fn acks(
+    fn check_ack(
         &self,
         host: usize,
         event: &BrokerEvent,
-        harmed: impl Fn(usize) -> bool,
+        is_corrupted: impl Fn(usize) -> bool,
     ) -> Option<String> {
         let BrokerEvent::Acked { place, epoch, last, acks: -1, isr, min_isr, .. } = event else {
             return None;
@@ -170,58 +173,61 @@ impl IsrRules {
                  {min_isr}"
             ));
         }
-        let (broker, durable) = self.in_sync.lacks((place, host, *epoch), last + 1, harmed)?;
+        let (broker, durable) =
+            self.in_sync.find_lagging((place, host, *epoch), last + 1, is_corrupted)?;
         Some(format!(
             "acknowledged offset {last}, but in-sync replica n{broker} is durable only before \
              offset {durable}"
         ))
     }
 
-    fn judge(
+    fn check_event(
         &mut self,
         host: usize,
         event: &BrokerEvent,
-        harmed: impl Fn(usize) -> bool,
+        is_corrupted: impl Fn(usize) -> bool,
     ) -> Result<(), Finding> {
-        let (place, wrong) = match event {
+        let (place, violation) = match event {
             BrokerEvent::LeaderBegins { place, epoch, isr, unclean, .. } => {
-                let excused = *unclean && self.unclean;
-                let partition = at(&mut self.places, place);
-                let begins = partition.begins(host, *epoch, isr, excused).err();
-                let told = "was elected though it was not in sync".to_string();
-                (place, begins.or((*unclean && !excused).then_some(told)))
+                let excused = *unclean && self.allows_unclean;
+                let partition = get_or_default(&mut self.partitions, place);
+                let error = partition.on_leader_begins(host, *epoch, isr, excused).err();
+                let unclean_text = "was elected though it was not in sync".to_string();
+                (place, error.or((*unclean && !excused).then_some(unclean_text)))
             }
             BrokerEvent::Deleted { place, epoch } => {
-                at(&mut self.places, place).deleted(*epoch);
+                get_or_default(&mut self.partitions, place).on_topic_deleted(*epoch);
                 (place, None)
             }
             BrokerEvent::IsrAsked { place, epoch, isr } => {
-                let partition = at(&mut self.places, place);
+                let partition = get_or_default(&mut self.partitions, place);
                 if *epoch == partition.epoch {
-                    partition.asked.extend(isr);
+                    partition.proposed.extend(isr);
                 }
                 (place, None)
             }
             BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
-                let early = self.joins_early((host, event), harmed);
-                at(&mut self.places, place).changes(*epoch, isr);
+                let early = self.check_joins((host, event), is_corrupted);
+                get_or_default(&mut self.partitions, place).on_isr_changed(*epoch, isr);
                 (place, early)
             }
             BrokerEvent::Watermark { place, epoch, end, leads: true } => {
-                let partition = at(&mut self.places, place);
-                if partition.since.counts(*epoch) {
-                    partition.shown = partition.shown.max(*end);
+                let partition = get_or_default(&mut self.partitions, place);
+                if partition.floor.includes(*epoch) {
+                    partition.max_watermark = partition.max_watermark.max(*end);
                 }
                 (place, None)
             }
-            BrokerEvent::Acked { place, .. } => (place, self.acks(host, event, harmed)),
+            BrokerEvent::Acked { place, .. } => (place, self.check_ack(host, event, is_corrupted)),
             _ => {
-                self.in_sync.notes(host, event);
+                self.in_sync.observe(host, event);
                 return Ok(());
             }
         };
-        self.in_sync.notes(host, event);
-        wrong.map_or(Ok(()), |why| Err(Finding::at(host, format!("{place}: {} {why}", node(host)))))
+        self.in_sync.observe(host, event);
+        violation.map_or(Ok(()), |why| {
+            Err(Finding::at(host, format!("{place}: {} {why}", node_name(host))))
+        })
     }
 }
 
@@ -230,47 +236,50 @@ impl Check for IsrRules {
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = begins_anew(fact, view) {
-            self.anew(place, epoch);
+        if let Some((place, epoch)) = history_reset(fact, view) {
+            self.reset_history(place, epoch);
         }
-        self.judge(fact.host, event, |host| harmed(view, host))
+        self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{acked, begins, changed, place, shows, synced};
+    use crate::broker::in_sync::tests::{
+        acked, exposes, isr_changed, leader_begins, place, synced,
+    };
 
-    fn asks(epoch: i32, isr: &[i32]) -> BrokerEvent {
+    fn isr_proposed(epoch: i32, isr: &[i32]) -> BrokerEvent {
         BrokerEvent::IsrAsked { place: place(), epoch, isr: isr.to_vec() }
     }
 
-    fn judge(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = IsrRules::default();
-        let mut each = facts.iter();
-        each.try_for_each(|(host, event)| check.judge(*host, event, |_| false))
+        let mut remaining = events.iter();
+        remaining
+            .try_for_each(|(host, event)| check.check_event(*host, event, |_| false))
             .map_err(|finding| finding.text)
     }
 
     /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
     /// 10 and 5.
-    fn then(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        let lead = begins(3, 0, &[1, 2]);
+    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        let lead = leader_begins(3, 0, &[1, 2]);
         let cluster = vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))];
-        judge(&[cluster, facts.to_vec()].concat())
+        run_check(&[cluster, events.to_vec()].concat())
     }
 
     #[test]
     fn acks_all_waits_for_whole_isr() {
-        then(&[(0, acked(3, 9, -1)), (0, acked(3, 19, 1))]).unwrap();
-        let text = then(&[(0, acked(3, 10, -1))]).unwrap_err();
+        after_setup(&[(0, acked(3, 9, -1)), (0, acked(3, 19, 1))]).unwrap();
+        let text = after_setup(&[(0, acked(3, 10, -1))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 acknowledged offset 10, but in-sync replica n2 is durable only before \
              offset 10"
         );
-        assert!(then(&[(0, acked(3, 20, -1))]).unwrap_err().contains("in-sync replica n1"));
+        assert!(after_setup(&[(0, acked(3, 20, -1))]).unwrap_err().contains("in-sync replica n1"));
     }
 
     #[test]
@@ -285,17 +294,17 @@ mod tests {
             let repeated = false;
             BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated }
         };
-        then(&[(0, acked(2))]).unwrap();
-        let text = then(&[(0, acked(1))]).unwrap_err();
+        after_setup(&[(0, acked(2))]).unwrap();
+        let text = after_setup(&[(0, acked(1))]).unwrap_err();
         assert!(text.ends_with("with an ISR of size 1; min.insync.replicas is 2"), "{text}");
     }
 
     #[test]
     fn leader_shrinking_isr_without_controller_is_caught() {
-        let shrunk = changed(3, &[(1, 20)], 10);
-        then(&[(0, shrunk.clone()), (0, acked(3, 19, -1))]).expect("the controller agreed");
-        then(&[(0, acked(3, 19, -1))]).expect_err("the ISR never shrank");
-        let elected = then(&[(0, shrunk), (1, begins(4, 10, &[1, 2]))]).unwrap_err();
+        let shrunk = isr_changed(3, &[(1, 20)], 10);
+        after_setup(&[(0, shrunk.clone()), (0, acked(3, 19, -1))]).expect("the controller agreed");
+        after_setup(&[(0, acked(3, 19, -1))]).expect_err("the ISR never shrank");
+        let elected = after_setup(&[(0, shrunk), (1, leader_begins(4, 10, &[1, 2]))]).unwrap_err();
         assert_eq!(
             elected,
             "t-0: n2 became leader but was not in the previous ISR; that ISR was n1"
@@ -304,16 +313,16 @@ mod tests {
 
     #[test]
     fn isr_of_deleted_topic_is_forgotten() {
-        let new = begins(5, 0, &[3]);
-        then(&[(2, new.clone())]).unwrap_err();
-        then(&[(0, BrokerEvent::Deleted { place: place(), epoch: 5 }), (2, new)]).unwrap();
+        let new = leader_begins(5, 0, &[3]);
+        after_setup(&[(2, new.clone())]).unwrap_err();
+        after_setup(&[(0, BrokerEvent::Deleted { place: place(), epoch: 5 }), (2, new)]).unwrap();
     }
 
     #[test]
     fn joining_replica_must_have_all_visible_records() {
-        let joins = |end, watermark, shown| {
-            let isr = changed(3, &[(1, 20), (2, 10), (3, end)], watermark);
-            then(&[(0, shows(3, shown)), (0, isr)])
+        let joins = |end, watermark, exposed| {
+            let isr = isr_changed(3, &[(1, 20), (2, 10), (3, end)], watermark);
+            after_setup(&[(0, exposes(3, exposed)), (0, isr)])
         };
         joins(5, 5, 5).unwrap();
         assert!(
@@ -335,39 +344,42 @@ mod tests {
 
     #[test]
     fn leader_must_be_in_current_and_previous_isr() {
-        then(&[(1, begins(4, 10, &[1, 2]))]).unwrap();
-        then(&[(0, asks(3, &[1, 2, 3])), (2, begins(4, 5, &[3]))])
+        after_setup(&[(1, leader_begins(4, 10, &[1, 2]))]).unwrap();
+        after_setup(&[(0, isr_proposed(3, &[1, 2, 3])), (2, leader_begins(4, 5, &[3]))])
             .expect("the controller may have accepted the proposal");
-        let text = then(&[(2, begins(4, 5, &[3]))]).unwrap_err();
+        let text = after_setup(&[(2, leader_begins(4, 5, &[3]))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n3 became leader but was not in the previous ISR; that ISR was n1 n2"
         );
-        assert!(then(&[(1, begins(4, 5, &[1]))]).unwrap_err().ends_with("the ISR is n1"));
-        then(&[(1, begins(2, 5, &[2, 3]))]).expect("a later epoch has already started");
+        assert!(
+            after_setup(&[(1, leader_begins(4, 5, &[1]))]).unwrap_err().ends_with("the ISR is n1")
+        );
+        after_setup(&[(1, leader_begins(2, 5, &[2, 3]))])
+            .expect("a later epoch has already started");
     }
 
     #[test]
     fn unclean_leader_is_a_violation_unless_allowed() {
-        let judge = |unclean| {
-            let mut check = IsrRules { unclean, ..IsrRules::default() };
-            check.judge(0, &begins(3, 0, &[1, 2]), |_| false).unwrap();
+        let run = |unclean| {
+            let mut check = IsrRules { allows_unclean: unclean, ..IsrRules::default() };
+            check.check_event(0, &leader_begins(3, 0, &[1, 2]), |_| false).unwrap();
             let place = place();
             let isr = vec![3];
-            let begins = BrokerEvent::LeaderBegins { place, epoch: 4, end: 5, isr, unclean: true };
-            check.judge(2, &begins, |_| false)
+            let elected = BrokerEvent::LeaderBegins { place, epoch: 4, end: 5, isr, unclean: true };
+            check.check_event(2, &elected, |_| false)
         };
-        judge(true).unwrap();
-        assert!(judge(false).is_err());
+        run(true).unwrap();
+        assert!(run(false).is_err());
         assert!(make(Some("unclean")).is_ok() && make(Some("clean")).is_err());
     }
 
     #[test]
     fn replica_with_corrupted_disk_is_ignored() {
         let mut check = IsrRules::default();
-        let facts = [(0, begins(3, 0, &[1, 2])), (0, synced(20)), (0, acked(3, 9, -1))];
-        for (host, event) in facts {
-            check.judge(host, &event, |host| host == 1).unwrap();
+        let events = [(0, leader_begins(3, 0, &[1, 2])), (0, synced(20)), (0, acked(3, 9, -1))];
+        for (host, event) in events {
+            check.check_event(host, &event, |host| host == 1).unwrap();
         }
     }
 }

@@ -9,31 +9,32 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, at};
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::broker::partition::{PerPartition, get_or_default};
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord =
-    sometimes("a leader removed a replica from the ISR", |a| seen::<BrokerEvent>(a, sees()));
+pub const WORD: CheckDefinition = sometimes("a leader removed a replica from the ISR", |a| {
+    event_counter::<BrokerEvent>(a, predicate())
+});
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    changes(Ordering::Less)
+fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
+    isr_size_changes(Ordering::Less)
 }
 
 /// Returns a predicate that matches when a leader's ISR shrinks (`Less`) or grows (`Greater`).
-pub fn changes(how: Ordering) -> impl FnMut(&Fact<'_>) -> bool {
+pub fn isr_size_changes(direction: Ordering) -> impl FnMut(&Fact<'_>) -> bool {
     // The ISR size, by partition and leader.
-    let mut counted = Places::<BTreeMap<usize, usize>>::default();
+    let mut sizes = PerPartition::<BTreeMap<usize, usize>>::default();
     move |fact| match fact.get() {
         Some(BrokerEvent::LeaderBegins { place, isr, .. }) => {
-            at(&mut counted, place).insert(fact.host, isr.len());
+            get_or_default(&mut sizes, place).insert(fact.host, isr.len());
             false
         }
         Some(BrokerEvent::IsrChanged { place, isr, .. }) => {
-            let before = at(&mut counted, place).insert(fact.host, isr.len());
-            before.is_some_and(|before| isr.len().cmp(&before) == how)
+            let before = get_or_default(&mut sizes, place).insert(fact.host, isr.len());
+            before.is_some_and(|before| isr.len().cmp(&before) == direction)
         }
         _ => false,
     }
@@ -44,17 +45,18 @@ mod tests {
     use host::Event;
 
     use super::*;
-    use crate::broker::in_sync::tests::{begins, changed};
+    use crate::broker::in_sync::tests::{isr_changed, leader_begins};
     use crate::common::counter::tests::count;
 
     #[test]
     fn initial_isr_is_not_a_change() {
-        let two = begins(1, 0, &[1, 2]);
-        let three = begins(2, 0, &[1, 2, 3]);
-        let one = changed(2, &[(1, 0)], 0);
-        let more = changed(2, &[(1, 0), (2, 0)], 0);
-        for how in [Ordering::Less, Ordering::Greater] {
-            let counts = |facts: &[(usize, &dyn Event)]| count(changes(how), facts);
+        let two = leader_begins(1, 0, &[1, 2]);
+        let three = leader_begins(2, 0, &[1, 2, 3]);
+        let one = isr_changed(2, &[(1, 0)], 0);
+        let more = isr_changed(2, &[(1, 0), (2, 0)], 0);
+        for direction in [Ordering::Less, Ordering::Greater] {
+            let counts =
+                |events: &[(usize, &dyn Event)]| count(isr_size_changes(direction), events);
             assert_eq!(counts(&[(0, &three), (0, &two), (0, &three)]), 0);
             assert_eq!(counts(&[(0, &three), (0, &one), (0, &more)]), 1);
             assert_eq!(counts(&[(0, &two), (0, &more)]), 0);

@@ -6,35 +6,39 @@
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, at};
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::broker::partition::{PerPartition, get_or_default};
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord = sometimes("a partition's leadership moved to another broker", |a| {
-    seen::<BrokerEvent>(a, sees())
-});
+pub const WORD: CheckDefinition =
+    sometimes("a partition's leadership moved to another broker", |a| {
+        event_counter::<BrokerEvent>(a, predicate())
+    });
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    let mut leaders = Places::<Option<usize>>::default();
+fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
+    let mut leaders = PerPartition::<Option<usize>>::default();
     move |fact| {
         let Some(BrokerEvent::LeaderBegins { place, .. }) = fact.get() else { return false };
-        at(&mut leaders, place).replace(fact.host).is_some_and(|before| before != fact.host)
+        get_or_default(&mut leaders, place)
+            .replace(fact.host)
+            .is_some_and(|before| before != fact.host)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::begins;
+    use crate::broker::in_sync::tests::leader_begins;
     use crate::common::counter::tests::count;
 
     #[test]
     fn only_a_different_broker_counts_as_a_move() {
-        let epochs = [begins(1, 0, &[1]), begins(2, 0, &[1]), begins(3, 0, &[2])];
+        let epochs =
+            [leader_begins(1, 0, &[1]), leader_begins(2, 0, &[1]), leader_begins(3, 0, &[2])];
         let [first, again, other] = &epochs;
-        assert_eq!(count(sees(), &[(0, first), (0, again)]), 0);
-        assert_eq!(count(sees(), &[(0, first), (0, again), (1, other)]), 1);
+        assert_eq!(count(predicate(), &[(0, first), (0, again)]), 0);
+        assert_eq!(count(predicate(), &[(0, first), (0, again), (1, other)]), 1);
     }
 }

@@ -10,37 +10,37 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, at};
-use crate::common::counter::seen;
-use crate::common::node::death;
-use crate::common::word::sometimes;
+use crate::broker::partition::{PerPartition, get_or_default};
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
+use crate::common::node::termination_cause;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("two brokers considered themselves leader of a partition at the same time", |a| {
-        seen::<BrokerEvent>(a, sees())
+        event_counter::<BrokerEvent>(a, predicate())
     });
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
+fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
     // The epoch of each current leader, by partition and host.
-    let mut places = Places::<BTreeMap<usize, i32>>::default();
+    let mut partitions = PerPartition::<BTreeMap<usize, i32>>::default();
     move |fact| {
-        if death(fact).is_some() {
-            for leads in places.values_mut() {
-                leads.remove(&fact.host);
+        if termination_cause(fact).is_some() {
+            for leaders in partitions.values_mut() {
+                leaders.remove(&fact.host);
             }
         }
         match fact.get() {
             Some(BrokerEvent::LeaderBegins { place, epoch, .. }) => {
-                let leads = at(&mut places, place);
-                leads.insert(fact.host, *epoch);
-                leads.len() > 1
+                let leaders = get_or_default(&mut partitions, place);
+                leaders.insert(fact.host, *epoch);
+                leaders.len() > 1
             }
             Some(BrokerEvent::LeaderEnds { place, epoch }) => {
-                let leads = at(&mut places, place);
-                if leads.get(&fact.host) == Some(epoch) {
-                    leads.remove(&fact.host);
+                let leaders = get_or_default(&mut partitions, place);
+                if leaders.get(&fact.host) == Some(epoch) {
+                    leaders.remove(&fact.host);
                 }
                 false
             }
@@ -54,18 +54,22 @@ mod tests {
     use seed::event::KernelEvent;
 
     use super::*;
-    use crate::broker::in_sync::tests::{begins, place};
+    use crate::broker::in_sync::tests::{leader_begins, place};
     use crate::common::counter::tests::count;
 
     #[test]
     fn leader_overlaps_until_it_steps_down_or_dies() {
-        let one = begins(1, 0, &[1]);
-        let two = begins(2, 0, &[2]);
+        let one = leader_begins(1, 0, &[1]);
+        let two = leader_begins(2, 0, &[2]);
         let ends = BrokerEvent::LeaderEnds { place: place(), epoch: 1 };
         let dies = KernelEvent::Crashed { tasks: 1 };
-        assert_eq!(count(sees(), &[(0, &one), (1, &two), (0, &ends)]), 1);
-        assert_eq!(count(sees(), &[(0, &one), (0, &ends), (1, &two)]), 0);
-        assert_eq!(count(sees(), &[(0, &one), (0, &dies), (1, &two)]), 0);
-        assert_eq!(count(sees(), &[(0, &one), (0, &two)]), 0, "the same broker in a new epoch");
+        assert_eq!(count(predicate(), &[(0, &one), (1, &two), (0, &ends)]), 1);
+        assert_eq!(count(predicate(), &[(0, &one), (0, &ends), (1, &two)]), 0);
+        assert_eq!(count(predicate(), &[(0, &one), (0, &dies), (1, &two)]), 0);
+        assert_eq!(
+            count(predicate(), &[(0, &one), (0, &two)]),
+            0,
+            "the same broker in a new epoch"
+        );
     }
 }

@@ -14,35 +14,36 @@ use seed::Time;
 use seed::check::{Check, Conclusion, Fact, Finding, View};
 use seed::event::KernelEvent;
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
 use crate::broker::flow::Flow;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
 
 /// The allowed difference between the two sides, in thousandths of the left side.
-const APART: u64 = 50;
+const TOLERANCE_PER_MILLE: u64 = 50;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "the mean number of records in flight equals their rate times their latency, within 5%",
-    plain::<LittlesLaw>,
+    without_argument::<LittlesLaw>,
 );
 
 #[derive(Default)]
 struct LittlesLaw(Flow);
 
 impl LittlesLaw {
-    fn judge(&self, now: Time) -> Result<(), String> {
-        let Some((there, through)) = self.0.on_their_way(now) else { return Ok(()) };
-        if through == 0
-            || there.abs_diff(through).saturating_mul(1000) <= there.saturating_mul(APART)
+    fn compare(&self, now: Time) -> Result<(), String> {
+        let Some((measured, predicted)) = self.0.mean_in_flight(now) else { return Ok(()) };
+        if predicted == 0
+            || measured.abs_diff(predicted).saturating_mul(1000)
+                <= measured.saturating_mul(TOLERANCE_PER_MILLE)
         {
             return Ok(());
         }
         let show = |n: u64| format!("{}.{:03}", n / 1000, n % 1000);
         Err(format!(
             "{} records were in flight on average, but rate times latency is {}",
-            show(there),
-            show(through)
+            show(measured),
+            show(predicted)
         ))
     }
 }
@@ -51,19 +52,19 @@ impl Check for LittlesLaw {
     hears!(KernelEvent, RecordEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.0.notes(fact, view);
+        self.0.observe(fact, view);
         Ok(())
     }
 
     fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        match self.judge(view.now()) {
+        match self.compare(view.now()) {
             Ok(()) => Conclusion::Holds,
             Err(text) => Conclusion::Violated(Finding { hosts: Vec::new(), text }),
         }
     }
 
     fn evidence(&self, view: &View<'_>) -> Evidence {
-        match self.0.on_their_way(view.now()) {
+        match self.0.mean_in_flight(view.now()) {
             Some(_) if self.0.records_acked + self.0.records_failed > 0 => Evidence::default(),
             _ => Evidence::default()
                 .gap("`littles_law` checked nothing: no record completed during the load"),
@@ -79,16 +80,16 @@ mod tests {
     #[test]
     fn steady_load_satisfies_the_law() {
         let steady: Vec<_> = (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
-        LittlesLaw(flow(&steady, 1000)).judge(0).unwrap();
-        LittlesLaw(flow(&[], 1000)).judge(0).expect("no record completed");
+        LittlesLaw(flow(&steady, 1000)).compare(0).unwrap();
+        LittlesLaw(flow(&[], 1000)).compare(0).expect("no record completed");
     }
 
     #[test]
     fn unanswered_batch_violates_the_law() {
-        let mut facts: Vec<_> =
+        let mut batches: Vec<_> =
             (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
-        facts.push((2, 1, [200, 200, 5000]));
-        let text = LittlesLaw(flow(&facts, 1000)).judge(0).unwrap_err();
+        batches.push((2, 1, [200, 200, 5000]));
+        let text = LittlesLaw(flow(&batches, 1000)).compare(0).unwrap_err();
         assert_eq!(
             text,
             "8.800 records were in flight on average, but rate times latency is 8.000"

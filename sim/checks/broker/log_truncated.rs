@@ -6,31 +6,31 @@
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("a replica truncated records that its leader does not have", |a| {
-        seen::<BrokerEvent>(a, sees)
+        event_counter::<BrokerEvent>(a, is_truncation)
     });
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_truncation(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::Truncated { .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{cut, opened};
+    use crate::broker::in_sync::tests::{opened, truncated};
     use crate::common::counter::tests::count;
 
     #[test]
     fn truncation_counts_but_lost_tail_does_not() {
-        let cut = cut(4, 2);
+        let truncation = truncated(4, 2);
         let opened = opened(4);
-        assert_eq!(count(sees, &[(0, &opened)]), 0);
-        assert_eq!(count(sees, &[(0, &cut), (1, &cut)]), 2);
+        assert_eq!(count(is_truncation, &[(0, &opened)]), 0);
+        assert_eq!(count(is_truncation, &[(0, &truncation), (1, &truncation)]), 2);
     }
 }

@@ -1,8 +1,8 @@
 //! Checks of the Kafka-compatible broker: partition logs, in-sync replicas, producers and consumer groups.
 
 // Shared by the checks below.
+mod candidates;
 mod flow;
-mod heirs;
 mod in_sync;
 mod partition;
 mod runs;

@@ -13,44 +13,50 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, Since, at, begins_anew};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "only a leader acknowledges records, and every later leader starts with all records that \
      were acknowledged with acks=all",
-    plain::<NoAckAfterEpochEnd>,
+    without_argument::<NoAckAfterEpochEnd>,
 );
 
 #[derive(Default)]
 struct Epochs {
-    since: Since,
+    floor: EpochFloor,
     /// The boot and epoch of each host that considers itself leader.
-    leads: BTreeMap<usize, (u32, i32)>,
+    leaders: BTreeMap<usize, (u32, i32)>,
     /// For each epoch, the leader's log end offset when it started, and the leader's host.
-    begun: BTreeMap<i32, (i64, usize)>,
+    initial_ends: BTreeMap<i32, (i64, usize)>,
     /// For each epoch, the last offset acknowledged with acks=all, and the host that acknowledged
     /// it.
     acked: BTreeMap<i32, (i64, usize)>,
 }
 
 impl Epochs {
-    fn begins(&mut self, host: usize, boot: u32, epoch: i32, end: i64) -> Result<(), String> {
-        self.leads.insert(host, (boot, epoch));
-        if !self.since.counts(epoch) {
+    fn on_leader_begins(
+        &mut self,
+        host: usize,
+        boot: u32,
+        epoch: i32,
+        end: i64,
+    ) -> Result<(), String> {
+        self.leaders.insert(host, (boot, epoch));
+        if !self.floor.includes(epoch) {
             return Ok(());
         }
-        self.begun.insert(epoch, (end, host));
-        let since = self.since;
-        let older = self.acked.range(..epoch).filter(|(epoch, _)| since.counts(**epoch));
-        for (old, (last, who)) in older {
+        self.initial_ends.insert(epoch, (end, host));
+        let floor = self.floor;
+        let older = self.acked.range(..epoch).filter(|(epoch, _)| floor.includes(**epoch));
+        for (old, (last, leader)) in older {
             if *last >= end {
-                let who = node(*who);
+                let leader = node_name(*leader);
                 return Err(format!(
-                    "begins epoch {epoch} with a log that ends at {end}; {who} acknowledged \
+                    "begins epoch {epoch} with a log that ends at {end}; {leader} acknowledged \
                      offset {last} in epoch {old}"
                 ));
             }
@@ -58,29 +64,29 @@ impl Epochs {
         Ok(())
     }
 
-    fn acks(
+    fn on_ack(
         &mut self,
         (host, boot): (usize, u32),
         epoch: i32,
         last: i64,
         acks: i16,
     ) -> Result<(), String> {
-        if self.leads.get(&host) != Some(&(boot, epoch)) {
+        if self.leaders.get(&host) != Some(&(boot, epoch)) {
             return Err(format!(
                 "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
             ));
         }
-        if acks >= 0 || !self.since.counts(epoch) {
+        if acks >= 0 || !self.floor.includes(epoch) {
             return Ok(());
         }
         let acked = self.acked.entry(epoch).or_insert((last, host));
         *acked = (*acked).max((last, host));
-        for (new, (end, who)) in self.begun.range(epoch + 1..) {
+        for (new, (end, leader)) in self.initial_ends.range(epoch + 1..) {
             if last >= *end {
-                let who = node(*who);
+                let leader = node_name(*leader);
                 return Err(format!(
                     "acknowledged offset {last} in epoch {epoch}, but a later leader lacks it; \
-                     {who} began epoch {new} with a log that ends at {end}"
+                     {leader} began epoch {new} with a log that ends at {end}"
                 ));
             }
         }
@@ -90,28 +96,36 @@ impl Epochs {
 
 #[derive(Default)]
 struct NoAckAfterEpochEnd {
-    places: Places<Epochs>,
+    partitions: PerPartition<Epochs>,
 }
 
 impl NoAckAfterEpochEnd {
-    fn judge(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
-        let (place, judged) = match event {
-            BrokerEvent::LeaderBegins { place, epoch, end, .. } => {
-                (place, at(&mut self.places, place).begins(host, boot, *epoch, *end))
-            }
+    fn check_event(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
+        let (place, result) = match event {
+            BrokerEvent::LeaderBegins { place, epoch, end, .. } => (
+                place,
+                get_or_default(&mut self.partitions, place)
+                    .on_leader_begins(host, boot, *epoch, *end),
+            ),
             BrokerEvent::LeaderEnds { place, epoch } => {
-                let leads = &mut at(&mut self.places, place).leads;
-                if leads.get(&host) == Some(&(boot, *epoch)) {
-                    leads.remove(&host);
+                let leaders = &mut get_or_default(&mut self.partitions, place).leaders;
+                if leaders.get(&host) == Some(&(boot, *epoch)) {
+                    leaders.remove(&host);
                 }
                 return Ok(());
             }
-            BrokerEvent::Acked { place, epoch, last, acks, .. } if *acks != 0 => {
-                (place, at(&mut self.places, place).acks((host, boot), *epoch, *last, *acks))
-            }
+            BrokerEvent::Acked { place, epoch, last, acks, .. } if *acks != 0 => (
+                place,
+                get_or_default(&mut self.partitions, place).on_ack(
+                    (host, boot),
+                    *epoch,
+                    *last,
+                    *acks,
+                ),
+            ),
             _ => return Ok(()),
         };
-        judged.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node(host))))
+        result.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node_name(host))))
     }
 }
 
@@ -119,69 +133,81 @@ impl Check for NoAckAfterEpochEnd {
     hears!(BrokerEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = begins_anew(fact, view) {
-            at(&mut self.places, place).since.anew(epoch);
+        if let Some((place, epoch)) = history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).floor.raise(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.judge(fact.host, fact.boot, event))
+        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{acked, begins, place};
+    use crate::broker::in_sync::tests::{acked, leader_begins, place};
 
-    fn judge(facts: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = NoAckAfterEpochEnd::default();
-        let mut each = facts.iter();
-        each.try_for_each(|(host, boot, event)| check.judge(*host, *boot, event))
+        let mut remaining = events.iter();
+        remaining
+            .try_for_each(|(host, boot, event)| check.check_event(*host, *boot, event))
             .map_err(|finding| finding.text)
     }
 
-    fn ends(epoch: i32) -> BrokerEvent {
+    fn leader_ends(epoch: i32) -> BrokerEvent {
         BrokerEvent::LeaderEnds { place: place(), epoch }
     }
 
     #[test]
     fn leader_may_acknowledge() {
-        let facts = [
-            (0, 1, begins(1, 0, &[1, 2])),
+        let events = [
+            (0, 1, leader_begins(1, 0, &[1, 2])),
             (0, 1, acked(1, 4, -1)),
-            (1, 1, begins(2, 8, &[1, 2])),
+            (1, 1, leader_begins(2, 8, &[1, 2])),
             (0, 1, acked(1, 7, -1)),
             (0, 1, acked(1, 30, 1)),
-            (0, 1, ends(1)),
+            (0, 1, leader_ends(1)),
             (0, 1, acked(1, 30, 0)),
-            (0, 1, begins(3, 8, &[1, 2])),
+            (0, 1, leader_begins(3, 8, &[1, 2])),
             (0, 1, acked(3, 9, -1)),
         ];
-        judge(&facts).unwrap();
+        run_check(&events).unwrap();
     }
 
     #[test]
     fn former_leader_must_not_acknowledge() {
-        let ended = [(0, 1, begins(1, 0, &[1])), (0, 1, ends(1)), (0, 1, acked(1, 4, 1))];
+        let ended =
+            [(0, 1, leader_begins(1, 0, &[1])), (0, 1, leader_ends(1)), (0, 1, acked(1, 4, 1))];
         let text = "t-0: n1 acknowledged offset 4 in epoch 1, in which it is not the leader";
-        assert_eq!(judge(&ended).unwrap_err(), text);
-        let restarted = [(0, 1, begins(1, 0, &[1])), (0, 2, acked(1, 4, 1))];
-        assert!(judge(&restarted).is_err());
-        let late = [(0, 1, begins(1, 0, &[1])), (0, 1, begins(2, 0, &[1])), (0, 1, acked(1, 4, 1))];
-        assert!(judge(&late).is_err());
-        assert!(judge(&[(0, 1, acked(1, 4, 1))]).is_err());
+        assert_eq!(run_check(&ended).unwrap_err(), text);
+        let restarted = [(0, 1, leader_begins(1, 0, &[1])), (0, 2, acked(1, 4, 1))];
+        assert!(run_check(&restarted).is_err());
+        let late = [
+            (0, 1, leader_begins(1, 0, &[1])),
+            (0, 1, leader_begins(2, 0, &[1])),
+            (0, 1, acked(1, 4, 1)),
+        ];
+        assert!(run_check(&late).is_err());
+        assert!(run_check(&[(0, 1, acked(1, 4, 1))]).is_err());
     }
 
     #[test]
     fn later_leader_must_start_with_all_acked_records() {
-        let before =
-            [(0, 1, begins(1, 0, &[1])), (0, 1, acked(1, 4, -1)), (1, 1, begins(3, 4, &[2]))];
+        let before = [
+            (0, 1, leader_begins(1, 0, &[1])),
+            (0, 1, acked(1, 4, -1)),
+            (1, 1, leader_begins(3, 4, &[2])),
+        ];
         assert_eq!(
-            judge(&before).unwrap_err(),
+            run_check(&before).unwrap_err(),
             "t-0: n2 begins epoch 3 with a log that ends at 4; n1 acknowledged offset 4 in epoch 1"
         );
-        let after =
-            [(0, 1, begins(1, 0, &[1])), (1, 1, begins(3, 4, &[2])), (0, 1, acked(1, 4, -1))];
+        let after = [
+            (0, 1, leader_begins(1, 0, &[1])),
+            (1, 1, leader_begins(3, 4, &[2])),
+            (0, 1, acked(1, 4, -1)),
+        ];
         assert_eq!(
-            judge(&after).unwrap_err(),
+            run_check(&after).unwrap_err(),
             "t-0: n1 acknowledged offset 4 in epoch 1, but a later leader lacks it; n2 began \
              epoch 3 with a log that ends at 4"
         );
@@ -190,12 +216,12 @@ mod tests {
     #[test]
     fn epochs_before_history_reset_are_ignored() {
         let mut epochs = Epochs::default();
-        epochs.begins(0, 1, 1, 0).unwrap();
-        epochs.acks((0, 1), 1, 4, -1).unwrap();
-        epochs.since.anew(3);
-        epochs.begins(1, 1, 3, 2).unwrap();
-        epochs.acks((0, 1), 1, 9, -1).unwrap();
-        epochs.acks((1, 1), 3, 2, -1).unwrap();
-        assert!(epochs.begins(2, 1, 4, 2).is_err());
+        epochs.on_leader_begins(0, 1, 1, 0).unwrap();
+        epochs.on_ack((0, 1), 1, 4, -1).unwrap();
+        epochs.floor.raise(3);
+        epochs.on_leader_begins(1, 1, 3, 2).unwrap();
+        epochs.on_ack((0, 1), 1, 9, -1).unwrap();
+        epochs.on_ack((1, 1), 3, 2, -1).unwrap();
+        assert!(epochs.on_leader_begins(2, 1, 4, 2).is_err());
     }
 }

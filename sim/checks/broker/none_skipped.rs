@@ -10,46 +10,48 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::{BrokerEvent, GroupEvent};
 use seed::check::{Check, Fact, Finding, View};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::readers::Done;
-use crate::common::word::{always, plain};
+use crate::broker::readers::ProcessedOffsets;
+use crate::common::entry::{always, without_argument};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a consumer group processes every record before it commits an offset past it",
-    plain::<NoneSkipped>,
+    without_argument::<NoneSkipped>,
 );
 
 #[derive(Default)]
 struct NoneSkipped {
-    done: BTreeMap<(Arc<str>, Place), Done>,
+    processed: BTreeMap<(Arc<str>, PartitionId), ProcessedOffsets>,
     /// Records that members processed, repeats included.
     consumed: u64,
 }
 
 impl NoneSkipped {
     /// Marks the records before `start` as processed, because they were deleted and cannot be read.
-    fn deleted(&mut self, place: &Place, start: i64) {
-        for (_, done) in self.done.iter_mut().filter(|((_, of), _)| of == place) {
-            if let Some(gap) = done.gap(start) {
-                done.add(gap, start);
+    fn skip_deleted(&mut self, place: &PartitionId, start: i64) {
+        for (_, processed) in
+            self.processed.iter_mut().filter(|((_, partition), _)| partition == place)
+        {
+            if let Some(gap) = processed.first_gap(start) {
+                processed.add(gap, start);
             }
         }
     }
 
-    fn judge(&mut self, event: &GroupEvent) -> Result<(), String> {
+    fn check_event(&mut self, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Consumed { place, group, first, end, .. } => {
                 self.consumed += u64::try_from(end - first).unwrap_or(0);
-                self.done.entry((group.clone(), place.clone())).or_default().add(*first, *end);
+                self.processed.entry((group.clone(), place.clone())).or_default().add(*first, *end);
             }
             GroupEvent::Commits { place, group, offset, .. } => {
-                let done = self.done.get(&(group.clone(), place.clone()));
-                if let Some(gap) = done.and_then(|done| done.gap(*offset)) {
+                let processed = self.processed.get(&(group.clone(), place.clone()));
+                if let Some(gap) = processed.and_then(|processed| processed.first_gap(*offset)) {
                     return Err(format!(
                         "group {group} committed offset {offset} of {place}, but no member has \
                          processed offset {gap}"
@@ -67,15 +69,17 @@ impl Check for NoneSkipped {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(BrokerEvent::Deleted { place, .. }) => self.done.retain(|(_, at), _| at != place),
+            Some(BrokerEvent::Deleted { place, .. }) => {
+                self.processed.retain(|(_, at), _| at != place)
+            }
             Some(
                 BrokerEvent::LogStarts { place, start }
                 | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
-            ) => self.deleted(place, *start),
+            ) => self.skip_deleted(place, *start),
             _ => {}
         }
-        let judged = fact.get().map_or(Ok(()), |event| self.judge(event));
-        judged.map_err(|text| Finding::at(fact.host, text))
+        let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
+        result.map_err(|text| Finding::at(fact.host, text))
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
@@ -93,10 +97,10 @@ mod tests {
 
     #[test]
     fn unprocessed_record_must_not_be_committed() {
-        let place: Place = Place::new("t", 0);
+        let place: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = NoneSkipped::default();
-        let done = |first, end| GroupEvent::Consumed {
+        let processed = |first, end| GroupEvent::Consumed {
             place: place.clone(),
             group: group.clone(),
             generation: 1,
@@ -109,18 +113,18 @@ mod tests {
             generation: 1,
             offset,
         };
-        check.judge(&done(10, 20)).unwrap();
-        check.judge(&commits(20)).unwrap();
-        check.judge(&done(25, 30)).unwrap();
-        let skipped = check.judge(&commits(30)).unwrap_err();
+        check.check_event(&processed(10, 20)).unwrap();
+        check.check_event(&commits(20)).unwrap();
+        check.check_event(&processed(25, 30)).unwrap();
+        let skipped = check.check_event(&commits(30)).unwrap_err();
         assert_eq!(
             skipped,
             "group g committed offset 30 of t-0, but no member has processed offset 20"
         );
-        check.judge(&done(15, 25)).unwrap();
-        check.judge(&commits(30)).unwrap();
-        check.deleted(&place, 35);
-        check.judge(&commits(35)).expect("the skipped records were deleted");
-        assert!(check.judge(&commits(36)).is_err());
+        check.check_event(&processed(15, 25)).unwrap();
+        check.check_event(&commits(30)).unwrap();
+        check.skip_deleted(&place, 35);
+        check.check_event(&commits(35)).expect("the skipped records were deleted");
+        assert!(check.check_event(&commits(36)).is_err());
     }
 }

@@ -8,29 +8,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::GroupEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "an offset commit is rejected if the consumer sent it after its group had started a later \
      generation",
-    plain::<Fenced>,
+    without_argument::<OldGenerationFenced>,
 );
 
 #[derive(Default)]
-struct Fenced {
+struct OldGenerationFenced {
     newest: BTreeMap<Arc<str>, i32>,
     /// The group's newest generation at the time each pending commit was sent, by client and
     /// partition.
-    sent: BTreeMap<(usize, Place), i32>,
+    sent: BTreeMap<(usize, PartitionId), i32>,
 }
 
-impl Fenced {
-    fn judge(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
+impl OldGenerationFenced {
+    fn check_event(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Joined { group, generation, .. } => {
                 let newest = self.newest.entry(group.clone()).or_insert(*generation);
@@ -56,12 +56,12 @@ impl Fenced {
     }
 }
 
-impl Check for Fenced {
+impl Check for OldGenerationFenced {
     hears!(GroupEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        let judged = fact.get().map_or(Ok(()), |event| self.judge(fact.host, event));
-        judged.map_err(|text| Finding::at(fact.host, text))
+        let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
+        result.map_err(|text| Finding::at(fact.host, text))
     }
 }
 
@@ -71,9 +71,9 @@ mod tests {
 
     #[test]
     fn old_commit_is_accepted_only_if_sent_before_new_generation() {
-        let place: Place = Place::new("t", 0);
+        let place: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
-        let mut check = Fenced::default();
+        let mut check = OldGenerationFenced::default();
         let joined = |generation| GroupEvent::Joined {
             group: group.clone(),
             generation,
@@ -86,17 +86,17 @@ mod tests {
             generation: 1,
             offset,
         };
-        let taken = GroupEvent::Committed {
+        let accepted = GroupEvent::Committed {
             place: place.clone(),
             group: group.clone(),
             generation: 1,
             offset,
         };
-        check.judge(7, &joined(1)).unwrap();
-        check.judge(7, &sent).unwrap();
-        check.judge(8, &joined(2)).unwrap();
-        check.judge(7, &taken).expect("the commit was already in flight");
-        check.judge(7, &sent).unwrap();
-        assert!(check.judge(7, &taken).unwrap_err().contains("generation 2 had begun"));
+        check.check_event(7, &joined(1)).unwrap();
+        check.check_event(7, &sent).unwrap();
+        check.check_event(8, &joined(2)).unwrap();
+        check.check_event(7, &accepted).expect("the commit was already in flight");
+        check.check_event(7, &sent).unwrap();
+        assert!(check.check_event(7, &accepted).unwrap_err().contains("generation 2 had begun"));
     }
 }

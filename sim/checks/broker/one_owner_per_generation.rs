@@ -8,26 +8,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::GroupEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "no partition is assigned to two members in the same generation of a consumer group",
-    plain::<OneOwner>,
+    without_argument::<OneOwnerPerGeneration>,
 );
 
 #[derive(Default)]
-struct OneOwner {
+struct OneOwnerPerGeneration {
     /// The owner of each partition, by group and generation.
-    owners: BTreeMap<(Arc<str>, i32), BTreeMap<Place, Arc<str>>>,
+    owners: BTreeMap<(Arc<str>, i32), BTreeMap<PartitionId, Arc<str>>>,
 }
 
-impl OneOwner {
-    fn judge(&mut self, event: &GroupEvent) -> Result<(), String> {
+impl OneOwnerPerGeneration {
+    fn check_event(&mut self, event: &GroupEvent) -> Result<(), String> {
         let GroupEvent::Assigned { group, generation, member, places } = event else {
             return Ok(());
         };
@@ -42,17 +42,17 @@ impl OneOwner {
             }
         }
         // Forget generations that are too old to get further assignments.
-        self.owners.retain(|(of, number), _| of != group || number + 8 > *generation);
+        self.owners.retain(|(name, number), _| name != group || number + 8 > *generation);
         Ok(())
     }
 }
 
-impl Check for OneOwner {
+impl Check for OneOwnerPerGeneration {
     hears!(GroupEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        let judged = fact.get().map_or(Ok(()), |event| self.judge(event));
-        judged.map_err(|text| Finding::at(fact.host, text))
+        let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
+        result.map_err(|text| Finding::at(fact.host, text))
     }
 }
 
@@ -62,22 +62,22 @@ mod tests {
 
     #[test]
     fn partition_changes_owner_only_between_generations() {
-        let mut check = OneOwner::default();
-        let mut given = |generation, member: &str, partition| {
-            let places = vec![Place::new("t", partition)];
-            check.judge(&GroupEvent::Assigned {
+        let mut check = OneOwnerPerGeneration::default();
+        let mut assign = |generation, member: &str, partition| {
+            let places = vec![PartitionId::new("t", partition)];
+            check.check_event(&GroupEvent::Assigned {
                 group: "g".into(),
                 generation,
                 member: member.into(),
                 places,
             })
         };
-        given(1, "a", 0).unwrap();
-        given(1, "b", 1).unwrap();
-        given(1, "a", 0).expect("the same member may fetch its assignment twice");
-        given(2, "b", 0).unwrap();
+        assign(1, "a", 0).unwrap();
+        assign(1, "b", 1).unwrap();
+        assign(1, "a", 0).expect("the same member may fetch its assignment twice");
+        assign(2, "b", 0).unwrap();
         assert_eq!(
-            given(2, "a", 0).unwrap_err(),
+            assign(2, "a", 0).unwrap_err(),
             "member a was assigned t-0 in generation 2 of group g, but b already owns it"
         );
     }

@@ -12,19 +12,22 @@
 
 use std::collections::BTreeMap;
 
-use broker::Place;
+use broker::PartitionId;
 use broker::event::BrokerEvent;
 use seed::check::{Fact, View};
 
 /// A value for each partition.
-pub(crate) type Places<T> = BTreeMap<Place, T>;
+pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
 
 /// Returns the value for a partition, inserting the default if there is none.
-pub(crate) fn at<'a, T: Default>(places: &'a mut Places<T>, place: &Place) -> &'a mut T {
-    if !places.contains_key(place) {
-        places.insert(place.clone(), T::default());
+pub(crate) fn get_or_default<'a, T: Default>(
+    partitions: &'a mut PerPartition<T>,
+    place: &PartitionId,
+) -> &'a mut T {
+    if !partitions.contains_key(place) {
+        partitions.insert(place.clone(), T::default());
     }
-    places.get_mut(place).expect("the entry was just inserted")
+    partitions.get_mut(place).expect("the entry was just inserted")
 }
 
 /// Returns the host index of a broker. An invalid broker id maps to an index that no host has.
@@ -38,22 +41,25 @@ pub(crate) fn broker_on(host: usize) -> i32 {
 }
 
 /// Formats broker ids as node names, such as `n1 n3`.
-pub(crate) fn list(brokers: &[i32]) -> String {
+pub(crate) fn broker_names(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether the host may have lost durable data.
-pub(crate) fn harmed(view: &View<'_>, host: usize) -> bool {
+pub(crate) fn has_corrupted_disk(view: &View<'_>, host: usize) -> bool {
     view.damaged(host) || view.forgot(host)
 }
 
 /// Returns the partition and epoch if the event resets a partition's history: its topic is deleted,
 /// or a leader starts that may lack committed records.
-pub(crate) fn begins_anew<'a>(fact: &'a Fact<'_>, view: &View<'_>) -> Option<(&'a Place, i32)> {
+pub(crate) fn history_reset<'a>(
+    fact: &'a Fact<'_>,
+    view: &View<'_>,
+) -> Option<(&'a PartitionId, i32)> {
     match fact.get()? {
         BrokerEvent::Deleted { place, epoch } => Some((place, *epoch)),
         BrokerEvent::LeaderBegins { place, epoch, unclean, .. }
-            if *unclean || harmed(view, fact.host) =>
+            if *unclean || has_corrupted_disk(view, fact.host) =>
         {
             Some((place, *epoch))
         }
@@ -63,17 +69,17 @@ pub(crate) fn begins_anew<'a>(fact: &'a Fact<'_>, view: &View<'_>) -> Option<(&'
 
 /// The first epoch of a partition that is still checked. Earlier epochs precede a history reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Since(Option<i32>);
+pub(crate) struct EpochFloor(Option<i32>);
 
-impl Since {
+impl EpochFloor {
     /// Raises the floor to `epoch`, unless it is already higher.
-    pub(crate) fn anew(&mut self, epoch: i32) {
+    pub(crate) fn raise(&mut self, epoch: i32) {
         self.0 = self.0.max(Some(epoch));
     }
 
     /// Whether events of `epoch` are still checked.
-    pub(crate) fn counts(self, epoch: i32) -> bool {
-        self.0.is_none_or(|since| epoch >= since)
+    pub(crate) fn includes(self, epoch: i32) -> bool {
+        self.0.is_none_or(|floor| epoch >= floor)
     }
 }
 
@@ -83,11 +89,11 @@ mod tests {
 
     #[test]
     fn epoch_floor_never_decreases() {
-        let mut since = Since::default();
-        assert!(since.counts(0));
-        since.anew(4);
-        since.anew(2);
-        assert!(since.counts(4) && since.counts(7) && !since.counts(3));
+        let mut floor = EpochFloor::default();
+        assert!(floor.includes(0));
+        floor.raise(4);
+        floor.raise(2);
+        assert!(floor.includes(4) && floor.includes(7) && !floor.includes(3));
     }
 
     #[test]
@@ -95,6 +101,6 @@ mod tests {
         assert_eq!((host_of(1), host_of(5)), (0, 4));
         assert_eq!(host_of(broker_on(3)), 3);
         assert!(host_of(0) > 1000 && host_of(-1) > 1000);
-        assert_eq!(list(&[1, 3]), "n1 n3");
+        assert_eq!(broker_names(&[1, 3]), "n1 n3");
     }
 }

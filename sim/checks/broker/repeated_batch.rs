@@ -7,17 +7,17 @@
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("a resent batch was acknowledged without being written a second time", |a| {
-        seen::<BrokerEvent>(a, sees)
+        event_counter::<BrokerEvent>(a, is_duplicate_ack)
     });
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_duplicate_ack(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::Acked { repeated: true, .. }))
 }
 
@@ -39,6 +39,6 @@ mod tests {
         let repeated = true;
         let again = BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated };
         let once = acked(1, 4, -1);
-        assert_eq!(count(sees, &[(0, &once), (0, &again), (1, &again)]), 2);
+        assert_eq!(count(is_duplicate_ack, &[(0, &once), (0, &again), (1, &again)]), 2);
     }
 }

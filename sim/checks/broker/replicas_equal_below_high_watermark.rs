@@ -16,15 +16,15 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{Places, Since, at, begins_anew};
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "below the high watermark all replicas hold the same batches, and no replica truncates them",
-    plain::<ReplicasEqualBelowHighWatermark>,
+    without_argument::<ReplicasEqualBelowHighWatermark>,
 );
 
 /// A batch in a log.
@@ -35,7 +35,7 @@ struct Batch {
     epoch: i32,
     crc: u32,
     /// The hash of this batch and all before it.
-    chain: u64,
+    chain_hash: u64,
 }
 
 /// A log, or its committed prefix, as a hash chain.
@@ -44,20 +44,20 @@ struct Chain(Vec<Batch>);
 
 impl Chain {
     fn append(&mut self, epoch: i32, first: i64, last: i64, crc: u32) {
-        let mut chain = self.0.last().map_or(0xcbf2_9ce4_8422_2325, |batch| batch.chain);
+        let mut chain = self.0.last().map_or(0xcbf2_9ce4_8422_2325, |batch| batch.chain_hash);
         for number in [first as u64, last as u64, epoch as u64, u64::from(crc)] {
             chain = (chain.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         }
-        self.0.push(Batch { first, last, epoch, crc, chain });
+        self.0.push(Batch { first, last, epoch, crc, chain_hash: chain });
     }
 
     /// Counts the batches that end before offset `end`.
-    fn before(&self, end: i64) -> usize {
+    fn batches_before(&self, end: i64) -> usize {
         self.0.partition_point(|batch| batch.last < end)
     }
 
-    fn cut(&mut self, end: i64) {
-        self.0.truncate(self.before(end));
+    fn truncate(&mut self, end: i64) {
+        self.0.truncate(self.batches_before(end));
     }
 
     /// Returns the offset after the last batch.
@@ -66,113 +66,114 @@ impl Chain {
     }
 
     /// Returns the hash of the first `batches` batches.
-    fn at(&self, batches: usize) -> Option<u64> {
-        batches.checked_sub(1).and_then(|last| self.0.get(last)).map(|batch| batch.chain)
+    fn prefix_hash(&self, batches: usize) -> Option<u64> {
+        batches.checked_sub(1).and_then(|last| self.0.get(last)).map(|batch| batch.chain_hash)
     }
 }
 
 #[derive(Default)]
 struct Logs {
-    since: Since,
+    floor: EpochFloor,
     hosts: BTreeMap<usize, Chain>,
     /// The committed prefix of the log. `exposed_by` is the first host that exposed its end.
     committed: Chain,
-    shown_by: usize,
+    exposed_by: usize,
     /// The highest high watermark of each epoch.
-    shown: BTreeMap<i32, i64>,
+    watermarks: BTreeMap<i32, i64>,
 }
 
 impl Logs {
-    fn anew(&mut self, epoch: i32) {
-        self.since.anew(epoch);
+    fn reset_history(&mut self, epoch: i32) {
+        self.floor.raise(epoch);
         self.committed = Chain::default();
-        self.shown.clear();
+        self.watermarks.clear();
     }
 
     /// Checks a broker's log when its high watermark reaches `end`, and extends the committed
     /// prefix.
-    fn shows(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
-        if !self.since.counts(epoch) {
+    fn on_watermark(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
+        if !self.floor.includes(epoch) {
             return Ok(());
         }
-        let shown = self.shown.entry(epoch).or_default();
-        *shown = (*shown).max(end);
+        let watermark = self.watermarks.entry(epoch).or_default();
+        *watermark = (*watermark).max(end);
         let log = self.hosts.entry(host).or_default();
-        let own = log.before(end);
-        let known = self.committed.before(end);
-        let both = own.min(known);
-        if log.at(both) != self.committed.at(both) {
+        let own = log.batches_before(end);
+        let committed = self.committed.batches_before(end);
+        let common = own.min(committed);
+        if log.prefix_hash(common) != self.committed.prefix_hash(common) {
             let pairs = log.0.iter().zip(&self.committed.0);
-            let (own, known) = pairs
+            let (own, committed) = pairs
                 .clone()
-                .find(|(a, b)| a.chain != b.chain)
+                .find(|(a, b)| a.chain_hash != b.chain_hash)
                 .expect("the hashes differ, so some batch differs");
             let show = |b: &Batch| format!("{}..={} of epoch {}", b.first, b.last, b.epoch);
             return Err(format!(
                 "its log has {} where {} exposed {}{}",
                 show(own),
-                node(self.shown_by),
-                show(known),
-                if own.crc == known.crc { "" } else { ", with a different checksum" }
+                node_name(self.exposed_by),
+                show(committed),
+                if own.crc == committed.crc { "" } else { ", with a different checksum" }
             ));
         }
-        if own < known {
+        if own < committed {
             return Err(format!(
                 "its log lacks offset {}, which {} exposed",
                 self.committed.0[own].first,
-                node(self.shown_by)
+                node_name(self.exposed_by)
             ));
         }
         if own > self.committed.0.len() {
-            self.committed.0.extend_from_slice(&log.0[known..own]);
-            self.shown_by = host;
+            self.committed.0.extend_from_slice(&log.0[committed..own]);
+            self.exposed_by = host;
         }
         Ok(())
     }
 
     /// Handles a broker deleting the records before `start`, which may be beyond its log end.
-    fn deletes(&mut self, host: usize, start: i64) {
+    fn on_log_start(&mut self, host: usize, start: i64) {
         if self.hosts.get(&host).is_some_and(|log| log.end() > start) {
             return;
         }
         let others = self.hosts.iter().filter(|(other, _)| **other != host).map(|(_, log)| log);
         let known = [&self.committed].into_iter().chain(others).find(|log| log.end() >= start);
         let mut log = known.cloned().unwrap_or_default();
-        log.cut(start);
+        log.truncate(start);
         self.hosts.insert(host, log);
     }
 
     /// Truncates a broker's log to `end` in `epoch`. Fails if that removes a committed batch.
-    fn cuts(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
-        let shown = self.shown.range(..=epoch).map(|(_, end)| *end).max().unwrap_or(0);
+    fn on_truncate(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
+        let watermark = self.watermarks.range(..=epoch).map(|(_, end)| *end).max().unwrap_or(0);
         let log = self.hosts.entry(host).or_default();
-        let keeps = log.before(end);
-        let both = log.0.len().min(self.committed.before(shown));
+        let kept = log.batches_before(end);
+        let common = log.0.len().min(self.committed.batches_before(watermark));
         // If the first removed batch matches the committed prefix, it was committed.
-        let equal = keeps < both && log.at(keeps + 1) == self.committed.at(keeps + 1);
-        log.cut(end);
-        match equal {
+        let removes_committed =
+            kept < common && log.prefix_hash(kept + 1) == self.committed.prefix_hash(kept + 1);
+        log.truncate(end);
+        match removes_committed {
             true => Err(format!(
                 "offset {} was below the high watermark that {} exposed",
-                self.committed.0[keeps].first,
-                node(self.shown_by)
+                self.committed.0[kept].first,
+                node_name(self.exposed_by)
             )),
             false => Ok(()),
         }
     }
 
-    fn hears(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
+    fn apply(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
         match event {
             BrokerEvent::LogOpened { start, end, .. } => {
-                self.hosts.entry(host).or_default().cut(*end);
+                self.hosts.entry(host).or_default().truncate(*end);
                 if *start > 0 {
                     // The broker may have died before it could emit `LogStarts`.
-                    self.deletes(host, *start);
+                    self.on_log_start(host, *start);
                 }
                 Ok(())
             }
             BrokerEvent::LogStarts { start, .. } => {
-                self.deletes(host, *start);
+                self.on_log_start(host, *start);
                 Ok(())
             }
             BrokerEvent::Appended { epoch, first, last, crc, .. } => {
@@ -180,15 +181,15 @@ impl Logs {
                 Ok(())
             }
             BrokerEvent::Truncated { end, epoch, .. } => {
-                let judged = self.cuts(host, *epoch, *end);
+                let result = self.on_truncate(host, *epoch, *end);
                 let text = |why| {
                     format!("truncated committed records from offset {end} in epoch {epoch}; {why}")
                 };
-                judged.map_err(text)
+                result.map_err(text)
             }
             BrokerEvent::Watermark { epoch, end, .. } => {
-                let judged = self.shows(host, *epoch, *end);
-                judged.map_err(|why| {
+                let result = self.on_watermark(host, *epoch, *end);
+                result.map_err(|why| {
                     format!("differs from the committed log below high watermark {end}; {why}")
                 })
             }
@@ -199,11 +200,11 @@ impl Logs {
 
 #[derive(Default)]
 struct ReplicasEqualBelowHighWatermark {
-    places: Places<Logs>,
+    partitions: PerPartition<Logs>,
 }
 
 impl ReplicasEqualBelowHighWatermark {
-    fn judge(&mut self, host: usize, event: &BrokerEvent) -> Result<(), Finding> {
+    fn check_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), Finding> {
         let (BrokerEvent::LogOpened { place, .. }
         | BrokerEvent::Appended { place, .. }
         | BrokerEvent::LogStarts { place, .. }
@@ -212,8 +213,8 @@ impl ReplicasEqualBelowHighWatermark {
         else {
             return Ok(());
         };
-        let judged = at(&mut self.places, place).hears(host, event);
-        judged.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node(host))))
+        let result = get_or_default(&mut self.partitions, place).apply(host, event);
+        result.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node_name(host))))
     }
 }
 
@@ -221,22 +222,22 @@ impl Check for ReplicasEqualBelowHighWatermark {
     hears!(BrokerEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = begins_anew(fact, view) {
-            at(&mut self.places, place).anew(epoch);
+        if let Some((place, epoch)) = history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).reset_history(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.judge(fact.host, event))
+        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{appended, cut, opened, shows, starts};
+    use crate::broker::in_sync::tests::{appended, exposes, log_starts, opened, truncated};
 
-    fn judge(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = ReplicasEqualBelowHighWatermark::default();
-        let judged = facts.iter().try_for_each(|(host, event)| check.judge(*host, event));
-        judged.map_err(|finding| finding.text)
+        let result = events.iter().try_for_each(|(host, event)| check.check_event(*host, event));
+        result.map_err(|finding| finding.text)
     }
 
     /// n1 and n2 hold offsets 0..=4 of epoch 1 and have exposed them. n1 also holds 5..=9.
@@ -244,27 +245,27 @@ mod tests {
         vec![
             (0, appended(1, 0, 4, 7)),
             (1, appended(1, 0, 4, 7)),
-            (0, shows(1, 5)),
-            (1, shows(1, 5)),
+            (0, exposes(1, 5)),
+            (1, exposes(1, 5)),
             (0, appended(1, 5, 9, 8)),
         ]
     }
 
-    fn then(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        judge(&[cluster(), facts.to_vec()].concat())
+    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        run_check(&[cluster(), events.to_vec()].concat())
     }
 
     #[test]
     fn uncommitted_tails_may_differ_and_be_truncated() {
-        then(&[
+        after_setup(&[
             (1, appended(2, 5, 6, 9)),
-            (1, shows(2, 7)),
-            (0, cut(5, 2)),
+            (1, exposes(2, 7)),
+            (0, truncated(5, 2)),
             (0, appended(2, 5, 6, 9)),
-            (0, shows(2, 7)),
+            (0, exposes(2, 7)),
             (2, appended(1, 0, 4, 7)),
-            (2, shows(2, 3)),
-            (2, shows(2, 5)),
+            (2, exposes(2, 3)),
+            (2, exposes(2, 5)),
         ])
         .unwrap();
     }
@@ -272,37 +273,42 @@ mod tests {
     #[test]
     fn log_restarted_at_start_offset_inherits_deleted_prefix() {
         let late = |crc| {
-            then(&[
-                (0, shows(1, 10)),
-                (2, starts(5)),
+            after_setup(&[
+                (0, exposes(1, 10)),
+                (2, log_starts(5)),
                 (2, appended(1, 5, 9, crc)),
-                (2, shows(1, 10)),
+                (2, exposes(1, 10)),
             ])
         };
         late(8).unwrap();
         assert!(late(9).unwrap_err().contains("a different checksum"));
-        then(&[(1, starts(3)), (0, shows(1, 10)), (1, appended(1, 5, 9, 8)), (1, shows(1, 10))])
-            .expect("a replica that deletes a prefix keeps the rest of its log");
+        after_setup(&[
+            (1, log_starts(3)),
+            (0, exposes(1, 10)),
+            (1, appended(1, 5, 9, 8)),
+            (1, exposes(1, 10)),
+        ])
+        .expect("a replica that deletes a prefix keeps the rest of its log");
     }
 
     #[test]
     fn untruncated_divergent_tail_is_a_violation() {
-        let facts = [(1, appended(2, 5, 9, 9)), (1, shows(2, 10)), (0, shows(2, 10))];
+        let events = [(1, appended(2, 5, 9, 9)), (1, exposes(2, 10)), (0, exposes(2, 10))];
         assert_eq!(
-            then(&facts).unwrap_err(),
+            after_setup(&events).unwrap_err(),
             "t-0: n1 differs from the committed log below high watermark 10; its log has 5..=9 \
              of epoch 1 where n2 exposed 5..=9 of epoch 2, with a different checksum"
         );
-        let early = [(2, appended(1, 0, 3, 7)), (2, appended(1, 4, 4, 7)), (2, shows(1, 5))];
+        let early = [(2, appended(1, 0, 3, 7)), (2, appended(1, 4, 4, 7)), (2, exposes(1, 5))];
         assert!(
-            then(&early).unwrap_err().contains("0..=3 of epoch 1"),
+            after_setup(&early).unwrap_err().contains("0..=3 of epoch 1"),
             "the batch boundaries differ"
         );
     }
 
     #[test]
     fn watermark_beyond_log_end_is_a_violation() {
-        let text = then(&[(2, shows(1, 5))]).unwrap_err();
+        let text = after_setup(&[(2, exposes(1, 5))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n3 differs from the committed log below high watermark 5; its log lacks offset \
@@ -313,18 +319,18 @@ mod tests {
 
     #[test]
     fn exposed_records_must_not_be_truncated() {
-        let text = then(&[(1, cut(0, 1))]).unwrap_err();
+        let text = after_setup(&[(1, truncated(0, 1))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n2 truncated committed records from offset 0 in epoch 1; offset 0 was below \
              the high watermark that n1 exposed"
         );
-        then(&[(0, cut(5, 2))]).expect("the tail was never exposed");
-        then(&[(0, shows(3, 10)), (0, cut(5, 2))])
+        after_setup(&[(0, truncated(5, 2))]).expect("the tail was never exposed");
+        after_setup(&[(0, exposes(3, 10)), (0, truncated(5, 2))])
             .expect("the tail was exposed only in a later epoch");
-        then(&[(0, shows(3, 10)), (0, cut(5, 4))])
+        after_setup(&[(0, exposes(3, 10)), (0, truncated(5, 4))])
             .expect_err("the tail was exposed in an earlier epoch");
-        then(&[(1, opened(0)), (1, appended(1, 0, 4, 7)), (1, shows(1, 5))])
+        after_setup(&[(1, opened(0)), (1, appended(1, 0, 4, 7)), (1, exposes(1, 5))])
             .expect("the records were lost, not truncated");
     }
 
@@ -332,13 +338,13 @@ mod tests {
     fn chain_starts_over_after_history_reset() {
         let mut logs = Logs::default();
         for (host, event) in cluster() {
-            logs.hears(host, &event).unwrap();
+            logs.apply(host, &event).unwrap();
         }
-        logs.anew(3);
-        logs.hears(0, &cut(0, 3)).unwrap();
-        logs.hears(1, &shows(1, 5)).expect("epochs before the reset are ignored");
-        logs.hears(2, &appended(3, 0, 1, 9)).unwrap();
-        logs.hears(2, &shows(3, 2)).unwrap();
-        assert!(logs.hears(1, &shows(3, 2)).is_err());
+        logs.reset_history(3);
+        logs.apply(0, &truncated(0, 3)).unwrap();
+        logs.apply(1, &exposes(1, 5)).expect("epochs before the reset are ignored");
+        logs.apply(2, &appended(3, 0, 1, 9)).unwrap();
+        logs.apply(2, &exposes(3, 2)).unwrap();
+        assert!(logs.apply(1, &exposes(3, 2)).is_err());
     }
 }

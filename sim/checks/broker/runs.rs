@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// A run-length encoded map from integer keys to tagged integer values.
 #[derive(Clone, Debug)]
-pub(crate) struct Runs<T> {
+pub(crate) struct RangeMap<T> {
     /// The runs, by their first key.
     runs: BTreeMap<u64, Run<T>>,
 }
@@ -23,20 +23,20 @@ pub(crate) struct Run<T> {
     /// The number of keys.
     pub(crate) len: u64,
     /// The value of the first key.
-    pub(crate) to: u64,
+    pub(crate) first_value: u64,
     /// Qualifies the values, for example with the client that numbered the records.
     pub(crate) tag: T,
 }
 
 /// An attempt to insert a key that already has a different value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Clash<T> {
+pub(crate) struct Conflict<T> {
     /// The first conflicting key.
-    pub(crate) number: u64,
+    pub(crate) key: u64,
     /// The existing tag and value.
-    pub(crate) was: (T, u64),
+    pub(crate) old: (T, u64),
     /// The rejected tag and value.
-    pub(crate) is: (T, u64),
+    pub(crate) new: (T, u64),
 }
 
 impl<T> Run<T> {
@@ -47,30 +47,30 @@ impl<T> Run<T> {
 
     /// Returns the first key and the length of the part of the run whose values are at least
     /// `value`.
-    fn since(&self, image: u64) -> (u64, u64) {
-        let before = image.saturating_sub(self.to).min(self.len);
+    fn suffix_from(&self, value: u64) -> (u64, u64) {
+        let before = value.saturating_sub(self.first_value).min(self.len);
         (self.first + before, self.len - before)
     }
 
     /// Returns the value of `key`, which must be at least `first`.
-    fn image(&self, number: u64) -> u64 {
-        self.to.wrapping_add(number - self.first)
+    fn value_of(&self, key: u64) -> u64 {
+        self.first_value.wrapping_add(key - self.first)
     }
 }
 
-impl<T> Default for Runs<T> {
-    fn default() -> Runs<T> {
-        Runs { runs: BTreeMap::new() }
+impl<T> Default for RangeMap<T> {
+    fn default() -> RangeMap<T> {
+        RangeMap { runs: BTreeMap::new() }
     }
 }
 
-impl<T: Copy + Eq> Runs<T> {
+impl<T: Copy + Eq> RangeMap<T> {
     /// Inserts a run. Fails if one of its keys already has a different value or tag.
-    pub(crate) fn put(&mut self, run: Run<T>) -> Result<(), Clash<T>> {
+    pub(crate) fn insert(&mut self, run: Run<T>) -> Result<(), Conflict<T>> {
         if run.len == 0 {
             return Ok(());
         }
-        let mut whole = run;
+        let mut merged = run;
         let mut end = run.end();
         let mut joined = Vec::new();
         let from = self.runs.range(..run.first).next_back().map_or(run.first, |(first, _)| *first);
@@ -79,16 +79,17 @@ impl<T: Copy + Eq> Runs<T> {
             let high = run.end().min(other.end());
             // The runs agree if they have the same tag and the same difference between value and
             // key.
-            let one = other.to.wrapping_sub(other.first) == run.to.wrapping_sub(run.first)
+            let agrees = other.first_value.wrapping_sub(other.first)
+                == run.first_value.wrapping_sub(run.first)
                 && other.tag == run.tag;
-            if low < high && !one {
-                let was = (other.tag, other.image(low));
-                return Err(Clash { number: low, was, is: (run.tag, run.image(low)) });
+            if low < high && !agrees {
+                let old = (other.tag, other.value_of(low));
+                return Err(Conflict { key: low, old, new: (run.tag, run.value_of(low)) });
             }
-            if low <= high && one {
+            if low <= high && agrees {
                 joined.push(other.first);
-                if other.first < whole.first {
-                    (whole.first, whole.to) = (other.first, other.to);
+                if other.first < merged.first {
+                    (merged.first, merged.first_value) = (other.first, other.first_value);
                 }
                 end = end.max(other.end());
             }
@@ -96,13 +97,13 @@ impl<T: Copy + Eq> Runs<T> {
         for first in joined {
             self.runs.remove(&first);
         }
-        whole.len = end - whole.first;
-        self.runs.insert(whole.first, whole);
+        merged.len = end - merged.first;
+        self.runs.insert(merged.first, merged);
         Ok(())
     }
 
     /// Returns the first key in `first..first + len` that is not in the map.
-    pub(crate) fn missing(&self, first: u64, len: u64) -> Option<u64> {
+    pub(crate) fn first_missing(&self, first: u64, len: u64) -> Option<u64> {
         let mut next = first;
         if let Some((_, run)) = self.runs.range(..=first).next_back() {
             next = next.max(run.end());
@@ -117,15 +118,15 @@ impl<T: Copy + Eq> Runs<T> {
     }
 
     /// Counts the keys in `first..first + len` that are not in the map.
-    pub(crate) fn absent(&self, first: u64, len: u64) -> u64 {
+    pub(crate) fn count_missing(&self, first: u64, len: u64) -> u64 {
         let end = first + len;
         let from = self.runs.range(..=first).next_back().map_or(first, |(first, _)| *first);
-        let there = |run: &Run<T>| run.end().min(end).saturating_sub(run.first.max(first));
-        len - self.runs.range(from..end).map(|(_, run)| there(run)).sum::<u64>()
+        let overlap = |run: &Run<T>| run.end().min(end).saturating_sub(run.first.max(first));
+        len - self.runs.range(from..end).map(|(_, run)| overlap(run)).sum::<u64>()
     }
 
     /// Returns the first key in `first..first + len` that is in the map.
-    pub(crate) fn present(&self, first: u64, len: u64) -> Option<u64> {
+    pub(crate) fn first_present(&self, first: u64, len: u64) -> Option<u64> {
         let before = self.runs.range(..=first).next_back();
         if before.is_some_and(|(_, run)| run.end() > first) {
             return Some(first);
@@ -134,12 +135,12 @@ impl<T: Copy + Eq> Runs<T> {
     }
 
     /// Returns the run that contains `key`, the previous run and the next run.
-    pub(crate) fn around(&self, number: u64) -> [Option<Run<T>>; 3] {
-        let holds = self.runs.range(..=number).next_back().map(|(_, run)| *run);
-        let Some(holds) = holds.filter(|run| number < run.end()) else { return [None; 3] };
-        let before = self.runs.range(..holds.first).next_back().map(|(_, run)| *run);
-        let after = self.runs.range(holds.end()..).next().map(|(_, run)| *run);
-        [Some(holds), before, after]
+    pub(crate) fn around(&self, key: u64) -> [Option<Run<T>>; 3] {
+        let containing = self.runs.range(..=key).next_back().map(|(_, run)| *run);
+        let Some(containing) = containing.filter(|run| key < run.end()) else { return [None; 3] };
+        let before = self.runs.range(..containing.first).next_back().map(|(_, run)| *run);
+        let after = self.runs.range(containing.end()..).next().map(|(_, run)| *run);
+        [Some(containing), before, after]
     }
 
     /// Iterates over the runs in key order.
@@ -149,23 +150,27 @@ impl<T: Copy + Eq> Runs<T> {
 }
 
 /// A set of integers: a map whose values are unused.
-pub(crate) type Numbers = Runs<()>;
+pub(crate) type RangeSet = RangeMap<()>;
 
-impl Runs<()> {
+impl RangeMap<()> {
     /// Adds `first..first + len` to the set.
     pub(crate) fn add(&mut self, first: u64, len: u64) {
-        self.put(Run { first, len, to: first, tag: () })
+        self.insert(Run { first, len, first_value: first, tag: () })
             .expect("a set maps each key to itself, so it has no conflicts");
     }
 
     /// Finds the keys that have a value of at least `min_value` and are not in `set`. Returns the
     /// first such key and their count.
-    pub(crate) fn lacking(&self, there: Option<&Numbers>, image: u64) -> (Option<u64>, u64) {
-        let nothing = Numbers::default();
-        let there = there.unwrap_or(&nothing);
-        let runs = || self.iter().map(|run| run.since(image));
-        let first = runs().find_map(|(first, len)| there.missing(first, len));
-        (first, runs().map(|(first, len)| there.absent(first, len)).sum())
+    pub(crate) fn missing_from(
+        &self,
+        set: Option<&RangeSet>,
+        min_value: u64,
+    ) -> (Option<u64>, u64) {
+        let empty = RangeSet::default();
+        let set = set.unwrap_or(&empty);
+        let runs = || self.iter().map(|run| run.suffix_from(min_value));
+        let first = runs().find_map(|(first, len)| set.first_missing(first, len));
+        (first, runs().map(|(first, len)| set.count_missing(first, len)).sum())
     }
 }
 
@@ -178,40 +183,40 @@ mod tests {
     use super::*;
 
     fn run(first: u64, len: u64, to: u64) -> Run<u8> {
-        Run { first, len, to, tag: 0 }
+        Run { first, len, first_value: to, tag: 0 }
     }
 
     #[test]
     fn suffix_starts_at_any_value() {
-        let images = [0, 100, 103, 104, 200].map(|image| run(7, 4, 100).since(image));
-        assert_eq!(images, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
+        let suffixes = [0, 100, 103, 104, 200].map(|value| run(7, 4, 100).suffix_from(value));
+        assert_eq!(suffixes, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
     }
 
     #[test]
     fn adjacent_runs_are_merged() {
-        let mut runs = Runs::default();
+        let mut runs = RangeMap::default();
         for batch in [3, 0, 1, 2, 1] {
-            runs.put(run(10 * batch, 10, 100 + 10 * batch)).unwrap();
+            runs.insert(run(10 * batch, 10, 100 + 10 * batch)).unwrap();
         }
         assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [run(0, 40, 100)]);
     }
 
     #[test]
     fn conflicting_value_is_rejected_and_changes_nothing() {
-        let mut runs = Runs::default();
-        runs.put(run(10, 10, 110)).unwrap();
-        let clash = runs.put(run(15, 10, 116)).unwrap_err();
-        assert_eq!(clash, Clash { number: 15, was: (0, 115), is: (0, 116) });
+        let mut runs = RangeMap::default();
+        runs.insert(run(10, 10, 110)).unwrap();
+        let conflict = runs.insert(run(15, 10, 116)).unwrap_err();
+        assert_eq!(conflict, Conflict { key: 15, old: (0, 115), new: (0, 116) });
         let tagged = Run { tag: 1, ..run(5, 6, 105) };
-        assert_eq!(runs.put(tagged).unwrap_err().number, 10);
+        assert_eq!(runs.insert(tagged).unwrap_err().key, 10);
         assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [run(10, 10, 110)]);
     }
 
     #[test]
     fn around_returns_neighbouring_runs() {
-        let mut runs = Runs::default();
+        let mut runs = RangeMap::default();
         for (first, to) in [(0, 0), (5, 50), (9, 40)] {
-            runs.put(run(first, 2, to)).unwrap();
+            runs.insert(run(first, 2, to)).unwrap();
         }
         assert_eq!(runs.around(6), [Some(run(5, 2, 50)), Some(run(0, 2, 0)), Some(run(9, 2, 40))]);
         assert_eq!(runs.around(7), [None; 3]);
@@ -223,22 +228,22 @@ mod tests {
         fn range_map_matches_a_plain_map(
             puts in prop::collection::vec((0u64..40, 1u64..6, 0u64..3, 0u8..2), 1..60),
         ) {
-            let mut runs = Runs::default();
+            let mut runs = RangeMap::default();
             let mut plain: BTreeMap<u64, (u8, u64)> = BTreeMap::new();
             for (first, len, shift, tag) in puts {
-                let run = Run { first, len, to: first + 100 * shift, tag };
+                let run = Run { first, len, first_value: first + 100 * shift, tag };
                 let image = |n: u64| (tag, n + 100 * shift);
-                let clashes = |n: &u64| plain.get(n).is_some_and(|is| *is != image(*n));
-                let first_clash = (first..first + len).find(clashes);
-                match runs.put(run) {
+                let conflicts = |n: &u64| plain.get(n).is_some_and(|is| *is != image(*n));
+                let first_conflict = (first..first + len).find(conflicts);
+                match runs.insert(run) {
                     Ok(()) => {
-                        prop_assert_eq!(first_clash, None);
+                        prop_assert_eq!(first_conflict, None);
                         plain.extend((first..first + len).map(|n| (n, image(n))));
                     }
-                    Err(clash) => prop_assert_eq!(first_clash, Some(clash.number)),
+                    Err(clash) => prop_assert_eq!(first_conflict, Some(clash.key)),
                 }
                 let each = |r: &Run<u8>| {
-                    let Run { first, len, to, tag } = *r;
+                    let Run { first, len, first_value: to, tag } = *r;
                     (0..len).map(move |i| (first + i, (tag, to + i)))
                 };
                 let all = runs.iter().flat_map(each);
@@ -247,11 +252,11 @@ mod tests {
                 prop_assert_eq!(numbers.iter().sum::<u64>(), plain.len() as u64);
                 for from in [0, 7, first] {
                     let absent = (from..from + 5).find(|n| !plain.contains_key(n));
-                    prop_assert_eq!(runs.missing(from, 5), absent);
+                    prop_assert_eq!(runs.first_missing(from, 5), absent);
                     let absent = (from..from + 5).filter(|n| !plain.contains_key(n)).count();
-                    prop_assert_eq!(runs.absent(from, 5), absent as u64);
+                    prop_assert_eq!(runs.count_missing(from, 5), absent as u64);
                     let there = (from..from + 5).find(|n| plain.contains_key(n));
-                    prop_assert_eq!(runs.present(from, 5), there);
+                    prop_assert_eq!(runs.first_present(from, 5), there);
                 }
             }
         }

@@ -7,24 +7,24 @@
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("an out-of-sync replica became the leader of a partition", |a| {
-        seen::<BrokerEvent>(a, sees)
+        event_counter::<BrokerEvent>(a, is_unclean_election)
     });
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_unclean_election(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::LeaderBegins { unclean: true, .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{begins, place};
+    use crate::broker::in_sync::tests::{leader_begins, place};
     use crate::common::counter::tests::count;
 
     #[test]
@@ -32,7 +32,7 @@ mod tests {
         let place = place();
         let isr = vec![1];
         let unclean = BrokerEvent::LeaderBegins { place, epoch: 2, end: 0, isr, unclean: true };
-        let clean = begins(3, 0, &[1]);
-        assert_eq!(count(sees, &[(0, &clean), (0, &unclean)]), 1);
+        let clean = leader_begins(3, 0, &[1]);
+        assert_eq!(count(is_unclean_election, &[(0, &clean), (0, &unclean)]), 1);
     }
 }

@@ -1,8 +1,8 @@
 //! Building blocks for the checks of several subjects.
 
 pub(crate) mod counter;
+pub(crate) mod entry;
 #[cfg(feature = "raft")]
 pub(crate) mod node;
 pub(crate) mod phase;
 pub(crate) mod statistics;
-pub(crate) mod word;

@@ -4,12 +4,12 @@ use seed::check::Fact;
 use seed::event::KernelEvent;
 
 /// Returns the name of the node with index `host`: `n1` for 0.
-pub(crate) fn node(host: usize) -> String {
+pub(crate) fn node_name(host: usize) -> String {
     format!("n{}", host + 1)
 }
 
 /// Returns the cause if the event ends the host's process.
-pub(crate) fn death(fact: &Fact<'_>) -> Option<&'static str> {
+pub(crate) fn termination_cause(fact: &Fact<'_>) -> Option<&'static str> {
     match fact.get()? {
         KernelEvent::Crashed { .. } => Some("crash"),
         KernelEvent::OutOfMemory { .. } => Some("out-of-memory kill"),

@@ -4,12 +4,12 @@ use seed::check::{Fact, View};
 use seed::event::KernelEvent;
 
 /// Whether `fact` starts the phase named `phase`.
-pub(crate) fn enters(fact: &Fact<'_>, phase: &str) -> bool {
+pub(crate) fn starts_phase(fact: &Fact<'_>, phase: &str) -> bool {
     matches!(fact.get(), Some(KernelEvent::Phase { name }) if *name == phase)
 }
 
 /// Whether `fact` ends the load phase: at the heal, or after the recovery if the scenario has one.
 pub(crate) fn ends_load(fact: &Fact<'_>, view: &View<'_>) -> bool {
-    let over = enters(fact, "heal") || enters(fact, "settle");
-    over && view.instants().load_ended.is_some()
+    let is_boundary = starts_phase(fact, "heal") || starts_phase(fact, "settle");
+    is_boundary && view.instants().load_ended.is_some()
 }

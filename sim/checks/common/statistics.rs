@@ -9,14 +9,14 @@ use seed::check::{Measure, Unit};
 pub(crate) fn quantiles(samples: &[Time], wanted: &[(&'static str, usize)]) -> Vec<Measure> {
     let mut sorted = samples.to_vec();
     sorted.sort_unstable();
-    let one = |(name, per_mille): &(&'static str, usize)| {
+    let metric = |(name, per_mille): &(&'static str, usize)| {
         quantile(&sorted, *per_mille as u64 * 1000).map(|&value| Measure {
             name,
             value,
             unit: Unit::Time,
         })
     };
-    wanted.iter().filter_map(one).collect()
+    wanted.iter().filter_map(metric).collect()
 }
 
 /// Returns the rate of `count` events in `span` nanoseconds, in thousandths per second.

@@ -5,30 +5,29 @@
 
 use grid::event::GridEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a checkpoint writes at most 90% of the page memory, and at least 75% if it was triggered by \
      too many dirty pages",
-    plain::<CheckpointSizes>,
+    without_argument::<CheckpointSizes>,
 );
 
 #[derive(Default)]
 struct CheckpointSizes;
 
-fn judge(host: usize, (pages, memory): (u64, u64), reason: &str) -> Result<(), Finding> {
-    let least = memory * 3 / 4;
-    let most = memory * 9 / 10;
-    let asked = reason == "too many dirty pages";
-    if pages <= most && (pages >= least || !asked) {
+fn verify(host: usize, (pages, memory): (u64, u64), reason: &str) -> Result<(), Finding> {
+    let min = memory * 3 / 4;
+    let max = memory * 9 / 10;
+    let is_dirty_trigger = reason == "too many dirty pages";
+    if pages <= max && (pages >= min || !is_dirty_trigger) {
         return Ok(());
     }
-    let name = node(host);
-    let text =
-        format!("{name} began a checkpoint of {pages} pages ({reason}), not {least} to {most}");
+    let name = node_name(host);
+    let text = format!("{name} began a checkpoint of {pages} pages ({reason}), not {min} to {max}");
     Err(Finding::at(host, text))
 }
 
@@ -38,7 +37,7 @@ impl Check for CheckpointSizes {
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(GridEvent::CheckpointStarted { pages, memory, reason }) => {
-                judge(fact.host, (*pages, *memory), reason)
+                verify(fact.host, (*pages, *memory), reason)
             }
             _ => Ok(()),
         }
@@ -51,12 +50,12 @@ mod tests {
 
     #[test]
     fn only_timed_checkpoint_may_be_small() {
-        let asked = "too many dirty pages";
+        let dirty = "too many dirty pages";
         let memory = 130_048;
-        judge(0, (97_536, memory), asked).unwrap();
-        judge(0, (117_043, memory), asked).unwrap();
-        judge(0, (10, memory), "timeout").unwrap();
-        assert!(judge(0, (97_535, memory), asked).unwrap_err().text.contains("97535 pages"));
-        assert!(judge(0, (117_044, memory), "timeout").is_err());
+        verify(0, (97_536, memory), dirty).unwrap();
+        verify(0, (117_043, memory), dirty).unwrap();
+        verify(0, (10, memory), "timeout").unwrap();
+        assert!(verify(0, (97_535, memory), dirty).unwrap_err().text.contains("97535 pages"));
+        assert!(verify(0, (117_044, memory), "timeout").is_err());
     }
 }

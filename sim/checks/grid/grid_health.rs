@@ -11,58 +11,58 @@
 use grid::event::GridEvent;
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
      `datastreamer`",
-    plain::<GridHealth>,
+    without_argument::<GridHealth>,
 );
 
 /// The grade is poor above this number of lease update failures, or of repeated appends.
 const FAILURES_MAX: u64 = 100;
 /// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY` bytes of
 /// memory.
-const BYTES_LEAST: u64 = 10_000_000;
-const MEMORY: u64 = 130_048 * 16 * 1024;
+const CHECKPOINT_SPEED_MIN: u64 = 10_000_000;
+const REFERENCE_MEMORY: u64 = 130_048 * 16 * 1024;
 
 #[derive(Default)]
 struct GridHealth {
-    heard: bool,
+    has_grid_events: bool,
     /// The size of a node's memory, in pages.
-    memory: u64,
+    memory_pages: u64,
     failures: u64,
     /// Whether any lease update had an unknown outcome.
-    lost: bool,
-    repeated: u64,
+    has_unknown_update: bool,
+    repeated_appends: u64,
     checkpoints: u64,
-    slow: u64,
+    slow_checkpoints: u64,
 }
 
 impl GridHealth {
-    fn note(&mut self, event: &GridEvent) {
-        self.heard = true;
+    fn record(&mut self, event: &GridEvent) {
+        self.has_grid_events = true;
         match event {
             GridEvent::LeaseOutdated => self.failures += 1,
-            GridEvent::LeaseFailed => self.lost = true,
-            GridEvent::CheckpointStarted { memory, .. } => self.memory = *memory,
+            GridEvent::LeaseFailed => self.has_unknown_update = true,
+            GridEvent::CheckpointStarted { memory, .. } => self.memory_pages = *memory,
             GridEvent::CheckpointFinished { pages, total_ns, .. } => {
-                let least = u128::from(BYTES_LEAST) * u128::from(*total_ns);
-                let bytes =
-                    u128::from(*pages) * u128::from(MEMORY) / u128::from(self.memory.max(1));
+                let threshold = u128::from(CHECKPOINT_SPEED_MIN) * u128::from(*total_ns);
+                let bytes = u128::from(*pages) * u128::from(REFERENCE_MEMORY)
+                    / u128::from(self.memory_pages.max(1));
                 self.checkpoints += 1;
-                self.slow += u64::from(bytes * 1_000_000_000 < least);
+                self.slow_checkpoints += u64::from(bytes * 1_000_000_000 < threshold);
             }
             _ => {}
         }
     }
 
     fn grade(&self) -> u64 {
-        let slow = self.slow * 2 > self.checkpoints;
+        let slow = self.slow_checkpoints * 2 > self.checkpoints;
         match self.failures {
-            _ if slow || self.lost || self.repeated > FAILURES_MAX => 1,
+            _ if slow || self.has_unknown_update || self.repeated_appends > FAILURES_MAX => 1,
             0 => 3,
             1..=FAILURES_MAX => 2,
             _ => 1,
@@ -75,16 +75,16 @@ impl Check for GridHealth {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.note(event);
+            self.record(event);
         } else if let Some(RaftEvent::AppendRepeated { .. }) = fact.get() {
-            self.repeated += 1;
+            self.repeated_appends += 1;
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
         let grade = Measure { name: "health", value: self.grade(), unit: Unit::Count };
-        if self.heard { vec![grade] } else { Vec::new() }
+        if self.has_grid_events { vec![grade] } else { Vec::new() }
     }
 }
 
@@ -93,12 +93,12 @@ mod tests {
     use super::*;
 
     fn grade(failures: u64, repeated: u64, seconds: u64) -> u64 {
-        let mut check = GridHealth { repeated, ..GridHealth::default() };
-        (0..failures).for_each(|_| check.note(&GridEvent::LeaseOutdated));
+        let mut check = GridHealth { repeated_appends: repeated, ..GridHealth::default() };
+        (0..failures).for_each(|_| check.record(&GridEvent::LeaseOutdated));
         let memory = 130_048;
         let reason = "timeout";
-        check.note(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
-        check.note(&GridEvent::CheckpointFinished {
+        check.record(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
+        check.record(&GridEvent::CheckpointFinished {
             pages: 97_536,
             mark_ns: 0,
             log_ns: 0,
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!([grade(0, 0, 53), grade(10, 0, 111), grade(394, 986, 6)], [3, 2, 1]);
         assert_eq!([grade(0, 101, 53), grade(101, 0, 53), grade(0, 0, 200)], [1, 1, 1]);
         let mut check = GridHealth::default();
-        check.note(&GridEvent::LeaseFailed);
+        check.record(&GridEvent::LeaseFailed);
         assert_eq!(check.grade(), 1);
     }
 }

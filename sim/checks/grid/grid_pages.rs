@@ -8,58 +8,62 @@ use std::collections::BTreeMap;
 use grid::event::GridEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
      log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
      checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
      checkpoint_sync_share, page_replacements, throttlings",
-    plain::<GridPages>,
+    without_argument::<GridPages>,
 );
 
-const PAGE: u64 = 16 * 1024;
+const PAGE_BYTES: u64 = 16 * 1024;
 
 #[derive(Default)]
-struct Node {
+struct NodeStats {
     checkpoints: u64,
     slowest: Time,
     flushes: u64,
 }
 
 /// A finished checkpoint.
-struct Done {
+struct Checkpoint {
     pages: u64,
     sync: Time,
     total: Time,
 }
 
-impl Done {
+impl Checkpoint {
     /// The write speed in bytes per second.
     fn speed(&self) -> u64 {
-        let bytes = u128::from(self.pages * PAGE) * 1_000_000_000;
+        let bytes = u128::from(self.pages * PAGE_BYTES) * 1_000_000_000;
         u64::try_from(bytes / u128::from(self.total.max(1))).unwrap_or(u64::MAX)
     }
 }
 
 #[derive(Default)]
 struct GridPages {
-    nodes: BTreeMap<usize, Node>,
-    done: Vec<Done>,
+    nodes: BTreeMap<usize, NodeStats>,
+    checkpoints: Vec<Checkpoint>,
     replacements: u64,
     throttlings: u64,
 }
 
 impl GridPages {
-    fn note(&mut self, host: usize, event: &GridEvent) {
+    fn record(&mut self, host: usize, event: &GridEvent) {
         let node = self.nodes.entry(host).or_default();
         match event {
             GridEvent::CheckpointFinished { pages, sync_ns, total_ns, .. } => {
                 node.checkpoints += 1;
                 node.slowest = node.slowest.max(*total_ns);
-                self.done.push(Done { pages: *pages, sync: *sync_ns, total: *total_ns });
+                self.checkpoints.push(Checkpoint {
+                    pages: *pages,
+                    sync: *sync_ns,
+                    total: *total_ns,
+                });
             }
             GridEvent::LogFlushed { .. } => node.flushes += 1,
             GridEvent::ReplacementStarted => self.replacements += 1,
@@ -68,34 +72,35 @@ impl GridPages {
         }
     }
 
-    fn all(&self) -> Vec<Measure> {
-        let one = |name, value, unit| Measure { name, value, unit };
+    fn metrics(&self) -> Vec<Measure> {
+        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            one("page_replacements", self.replacements, Unit::Count),
-            one("throttlings", self.throttlings, Unit::Count),
+            metric("page_replacements", self.replacements, Unit::Count),
+            metric("throttlings", self.throttlings, Unit::Count),
         ];
         let mut range = |names: [&'static str; 2], unit, values: &mut dyn Iterator<Item = u64>| {
             let all: Vec<u64> = values.collect();
-            let ends = [all.iter().min(), all.iter().max()];
-            let known = names.into_iter().zip(ends).filter_map(|(name, end)| Some((name, *end?)));
+            let extremes = [all.iter().min(), all.iter().max()];
+            let known =
+                names.into_iter().zip(extremes).filter_map(|(name, end)| Some((name, *end?)));
             out.extend(known.map(|(name, value)| Measure { name, value, unit }));
         };
         let nodes = self.nodes.values();
-        let done = self.done.iter();
+        let done = self.checkpoints.iter();
         let checkpoints = &mut nodes.clone().map(|n| n.checkpoints);
         range(["checkpoints_min", "checkpoints_max"], Unit::Count, checkpoints);
         let flushes = &mut nodes.map(|n| n.flushes);
         range(["log_flushes_min", "log_flushes_max"], Unit::Count, flushes);
         let pages = &mut done.clone().map(|d| d.pages);
         range(["checkpoint_pages_min", "checkpoint_pages_max"], Unit::Count, pages);
-        let speeds = &mut done.clone().map(Done::speed);
+        let speeds = &mut done.clone().map(Checkpoint::speed);
         range(["checkpoint_speed_min", "checkpoint_speed_max"], Unit::Bytes, speeds);
         let (sync, total) = done.clone().fold((0, 0), |(s, t), d| (s + d.sync, t + d.total));
         if let Some(longest) = done.map(|d| d.total).max() {
-            out.push(one("checkpoint_max", longest, Unit::Time));
+            out.push(metric("checkpoint_max", longest, Unit::Time));
             let slowest = self.nodes.values().map(|n| n.slowest).min().unwrap_or_default();
-            out.push(one("checkpoint_slowest_min", slowest, Unit::Time));
-            out.push(one("checkpoint_sync_share", sync * 1_000 / total.max(1), Unit::Ratio));
+            out.push(metric("checkpoint_slowest_min", slowest, Unit::Time));
+            out.push(metric("checkpoint_sync_share", sync * 1_000 / total.max(1), Unit::Ratio));
         }
         out
     }
@@ -106,13 +111,13 @@ impl Check for GridPages {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.note(fact.host, event);
+            self.record(fact.host, event);
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        if self.nodes.is_empty() { Vec::new() } else { self.all() }
+        if self.nodes.is_empty() { Vec::new() } else { self.metrics() }
     }
 }
 
@@ -123,7 +128,7 @@ mod tests {
     #[test]
     fn minimum_and_maximum_are_reported() {
         let mut check = GridPages::default();
-        let done = |pages, seconds: u64| GridEvent::CheckpointFinished {
+        let finished = |pages, seconds: u64| GridEvent::CheckpointFinished {
             pages,
             mark_ns: 0,
             log_ns: 0,
@@ -131,10 +136,10 @@ mod tests {
             sync_ns: seconds * 900_000_000,
             total_ns: seconds * 1_000_000_000,
         };
-        check.note(0, &done(1_000, 1));
-        check.note(0, &done(2_000, 4));
-        check.note(1, &done(1_500, 1));
-        let all = check.all();
+        check.record(0, &finished(1_000, 1));
+        check.record(0, &finished(2_000, 4));
+        check.record(1, &finished(1_500, 1));
+        let all = check.metrics();
         let value = |name| all.iter().find(|m| m.name == name).expect(name).value;
         assert_eq!((value("checkpoints_min"), value("checkpoints_max")), (1, 2));
         assert_eq!((value("checkpoint_pages_max"), value("checkpoint_sync_share")), (2_000, 900));

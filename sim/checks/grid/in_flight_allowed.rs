@@ -5,19 +5,19 @@
 
 use grid::stream::StreamEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a streaming client never has more rows in flight than its settings allow",
-    plain::<InFlightAllowed>,
+    without_argument::<InFlightAllowed>,
 );
 
 #[derive(Default)]
 struct InFlightAllowed;
 
-fn judge(host: usize, event: &StreamEvent) -> Result<(), Finding> {
+fn verify(host: usize, event: &StreamEvent) -> Result<(), Finding> {
     match event {
         StreamEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => Err(
             Finding::at(host, format!("{in_flight} rows are in flight; the limit is {allowed}")),
@@ -30,7 +30,7 @@ impl Check for InFlightAllowed {
     hears!(StreamEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        fact.get().map_or(Ok(()), |event| judge(fact.host, event))
+        fact.get().map_or(Ok(()), |event| verify(fact.host, event))
     }
 }
 
@@ -42,7 +42,7 @@ mod tests {
     fn rows_in_flight_may_reach_but_not_exceed_limit() {
         let event =
             |in_flight| StreamEvent::Enlisted { partition: 0, rows: 5, in_flight, allowed: 50 };
-        judge(5, &event(50)).unwrap();
-        assert!(judge(5, &event(51)).is_err());
+        verify(5, &event(50)).unwrap();
+        assert!(verify(5, &event(51)).is_err());
     }
 }

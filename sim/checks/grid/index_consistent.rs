@@ -5,15 +5,15 @@
 use grid::event::GridEvent;
 use seed::check::{Check, Fact, Finding, View};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a partition's indexes contain each row of its table exactly once, and rows match what was \
      sent",
-    plain::<IndexConsistent>,
+    without_argument::<IndexConsistent>,
 );
 
 #[derive(Default)]
@@ -22,14 +22,14 @@ struct IndexConsistent {
     scanned: bool,
 }
 
-fn judge(host: usize, event: &GridEvent) -> Result<(), Finding> {
+fn verify(host: usize, event: &GridEvent) -> Result<(), Finding> {
     match event {
         GridEvent::Scanned { partition, rows, mismatches } if *mismatches > 0 => {
             let text = format!(
                 "{}: {mismatches} index entries or rows are inconsistent among the {rows} rows \
                  of partition {partition}; entries are missing or extra, or rows differ from \
                  what was sent",
-                node(host)
+                node_name(host)
             );
             Err(Finding::at(host, text))
         }
@@ -42,7 +42,7 @@ impl Check for IndexConsistent {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         self.scanned |= matches!(fact.get(), Some(GridEvent::Scanned { .. }));
-        fact.get().map_or(Ok(()), |event| judge(fact.host, event))
+        fact.get().map_or(Ok(()), |event| verify(fact.host, event))
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn missing_index_entry_fails() {
         let scanned = |mismatches| GridEvent::Scanned { partition: 3, rows: 100, mismatches };
-        judge(1, &scanned(0)).unwrap();
-        assert!(judge(1, &scanned(2)).unwrap_err().text.starts_with("n2: 2 index entries"));
+        verify(1, &scanned(0)).unwrap();
+        assert!(verify(1, &scanned(2)).unwrap_err().text.starts_with("n2: 2 index entries"));
     }
 }

@@ -9,13 +9,13 @@ use grid::stream::StreamEvent;
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::KernelEvent;
 use seed::evidence::{Evidence, MistakeKind};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "the table contains all rows of acknowledged batches, and no rows that were never sent",
-    plain::<RowsReadable>,
+    without_argument::<RowsReadable>,
 );
 
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl RowsReadable {
         }
     }
 
-    fn note(&mut self, host: usize, event: &StreamEvent) -> Result<(), Finding> {
+    fn record(&mut self, host: usize, event: &StreamEvent) -> Result<(), Finding> {
         self.tally(event);
         match event {
             StreamEvent::Loaded { .. } => self.loaded = true,
@@ -90,11 +90,11 @@ impl RowsReadable {
             }
             _ => {}
         }
-        judge(host, event)
+        verify(host, event)
     }
 }
 
-fn judge(host: usize, event: &StreamEvent) -> Result<(), Finding> {
+fn verify(host: usize, event: &StreamEvent) -> Result<(), Finding> {
     let StreamEvent::Compared { partition, rows, missing, strange } = event else { return Ok(()) };
     if missing + strange == 0 {
         return Ok(());
@@ -111,7 +111,7 @@ impl Check for RowsReadable {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         self.faulted |= matches!(fact.get(), Some(KernelEvent::Fault { .. }));
-        fact.get().map_or(Ok(()), |event| self.note(fact.host, event))
+        fact.get().map_or(Ok(()), |event| self.record(fact.host, event))
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
@@ -125,14 +125,14 @@ mod tests {
 
     #[test]
     fn missing_and_unexpected_rows_fail() {
-        let of =
+        let compared =
             |missing, strange| StreamEvent::Compared { partition: 1, rows: 9, missing, strange };
-        judge(5, &of(0, 0)).unwrap();
-        assert!(judge(5, &of(1, 0)).is_err() && judge(5, &of(0, 1)).is_err());
+        verify(5, &compared(0, 0)).unwrap();
+        assert!(verify(5, &compared(1, 0)).is_err() && verify(5, &compared(0, 1)).is_err());
         let mut check = RowsReadable::default();
-        check.note(5, &StreamEvent::Unread { partition: 1 }).unwrap();
-        check.note(5, &StreamEvent::Loaded { rows: 9 }).unwrap();
-        assert!(check.note(5, &StreamEvent::Unread { partition: 1 }).is_err());
+        check.record(5, &StreamEvent::Unread { partition: 1 }).unwrap();
+        check.record(5, &StreamEvent::Loaded { rows: 9 }).unwrap();
+        assert!(check.record(5, &StreamEvent::Unread { partition: 1 }).is_err());
     }
 
     #[test]

@@ -7,27 +7,27 @@ use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node warns at most once per boot that a single-replica group is unavailable",
-    plain::<UnavailableOnce>,
+    without_argument::<UnavailableOnce>,
 );
 
 #[derive(Default)]
 struct UnavailableOnce {
-    said: BTreeSet<(usize, u32, u32)>,
+    warned: BTreeSet<(usize, u32, u32)>,
 }
 
 impl UnavailableOnce {
-    fn says(&mut self, host: usize, boot: u32, group: u32) -> Result<(), Finding> {
-        match self.said.insert((host, boot, group)) {
+    fn on_warning(&mut self, host: usize, boot: u32, group: u32) -> Result<(), Finding> {
+        match self.warned.insert((host, boot, group)) {
             true => Ok(()),
             false => {
-                let name = node(host);
+                let name = node_name(host);
                 let text =
                     format!("{name} warned again that all peers of group {group} are unavailable");
                 Err(Finding::at(host, text))
@@ -41,7 +41,9 @@ impl Check for UnavailableOnce {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(GridEvent::PeersUnavailable { group }) => self.says(fact.host, fact.boot, *group),
+            Some(GridEvent::PeersUnavailable { group }) => {
+                self.on_warning(fact.host, fact.boot, *group)
+            }
             _ => Ok(()),
         }
     }
@@ -54,10 +56,10 @@ mod tests {
     #[test]
     fn one_warning_per_node_group_and_boot() {
         let mut check = UnavailableOnce::default();
-        check.says(0, 1, 5).unwrap();
-        check.says(0, 1, 6).unwrap();
-        check.says(1, 1, 5).unwrap();
-        check.says(0, 2, 5).unwrap();
-        assert!(check.says(0, 1, 5).is_err());
+        check.on_warning(0, 1, 5).unwrap();
+        check.on_warning(0, 1, 6).unwrap();
+        check.on_warning(1, 1, 5).unwrap();
+        check.on_warning(0, 2, 5).unwrap();
+        assert!(check.on_warning(0, 1, 5).is_err());
     }
 }

@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use programs::ProgramEvent;
 use seed::check::{Check, Conclusion, Fact, Finding, View};
 use seed::event::{ClientEvent, KernelEvent, OpEnd};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::enters;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::phase::starts_phase;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a client's command exits with 0 after all faults are healed and all nodes have restarted",
-    plain::<CommandSucceeds>,
+    without_argument::<CommandSucceeds>,
 );
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Check for CommandSucceeds {
     hears!(KernelEvent, ClientEvent, ProgramEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.is_reading_back |= enters(fact, "read_back_begins");
+        self.is_reading_back |= starts_phase(fact, "read_back_begins");
         if !self.is_reading_back {
             return Ok(());
         }

@@ -12,15 +12,15 @@ use seed::Time;
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{Evidence, MistakeKind};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 use crate::generic::client::history::ClientHistory;
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "has no metrics; detects client output that cannot be checked, and setups in which no client \
      succeeds",
-    plain::<TestSetup>,
+    without_argument::<TestSetup>,
 );
 
 /// Limits on quoted output: the last lines of a server and of a client, and the characters per
@@ -49,7 +49,7 @@ struct HostOutput {
     /// The addresses that the host listens on, and whether each is a loopback address.
     listens: BTreeSet<(String, bool)>,
     /// How the host's program last exited, or why its requests failed.
-    trouble: Option<String>,
+    problem: Option<String>,
 }
 
 #[derive(Default)]
@@ -65,12 +65,12 @@ struct TestSetup {
     final_commands: Attempts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
     /// or a failed node that is not a program.
-    is_foreign: bool,
+    is_out_of_scope: bool,
     /// The clients with at least one successful operation in their current run.
-    is_served: BTreeSet<usize>,
+    served_clients: BTreeSet<usize>,
     /// Describes a client run that had a successful operation but still failed, before any fault
     /// had an effect.
-    failed_by_itself: Option<String>,
+    failure_without_fault: Option<String>,
     rejected: Option<String>,
     /// The history and the faults, if the run has an observer.
     history: ClientHistory,
@@ -78,7 +78,7 @@ struct TestSetup {
 }
 
 impl TestSetup {
-    fn program(&mut self, host: usize, event: &ProgramEvent) {
+    fn on_program_event(&mut self, host: usize, event: &ProgramEvent) {
         let output = self.hosts.entry(host).or_default();
         match event {
             ProgramEvent::Printed { text } => {
@@ -90,22 +90,23 @@ impl TestSetup {
             ProgramEvent::Listens { address, only_here } => {
                 output.listens.insert((address.clone(), *only_here));
             }
-            ProgramEvent::Ended { code } => output.trouble = Some(format!("exited with {code}")),
-            ProgramEvent::Stuck { why } => output.trouble = Some(format!("cannot run: {why}")),
+            ProgramEvent::Ended { code } => output.problem = Some(format!("exited with {code}")),
+            ProgramEvent::Stuck { why } => output.problem = Some(format!("cannot run: {why}")),
             ProgramEvent::Unserved { why } => {
-                output.trouble.get_or_insert_with(|| format!("failed: {why}"));
+                output.problem.get_or_insert_with(|| format!("failed: {why}"));
             }
             _ => {}
         }
     }
 
-    fn kernel(&mut self, fact: &Fact<'_>, event: &KernelEvent, view: &View<'_>) {
-        let has_explained = self.hosts.get(&fact.host).is_some_and(|host| host.trouble.is_some());
+    fn on_kernel_event(&mut self, fact: &Fact<'_>, event: &KernelEvent, view: &View<'_>) {
+        let has_known_problem =
+            self.hosts.get(&fact.host).is_some_and(|host| host.problem.is_some());
         match event {
-            KernelEvent::Panicked { .. } => self.is_foreign = true,
-            KernelEvent::Exited { error: Some(_) } => self.is_foreign |= !has_explained,
+            KernelEvent::Panicked { .. } => self.is_out_of_scope = true,
+            KernelEvent::Exited { error: Some(_) } => self.is_out_of_scope |= !has_known_problem,
             KernelEvent::Exited { error: None } => {
-                self.hosts.entry(fact.host).or_default().trouble =
+                self.hosts.entry(fact.host).or_default().problem =
                     Some("exited with 0".to_string());
             }
             KernelEvent::Fault { kind, text } if view.observed() => {
@@ -120,15 +121,15 @@ impl TestSetup {
         }
     }
 
-    fn client(&mut self, host: usize, event: &HistoryEvent, view: &View<'_>) {
+    fn on_history_event(&mut self, host: usize, event: &HistoryEvent, view: &View<'_>) {
         let is_final = self.clients.get(&host).copied().unwrap_or_default();
-        let mut count = |request: &Request, made: bool, kind: Kind| {
-            self.final_operations += u64::from(is_final && made);
+        let mut count = |request: &Request, is_new: bool, kind: Kind| {
+            self.final_operations += u64::from(is_final && is_new);
             if !is_final {
                 let attempts = if request.is_read() { &mut self.reads } else { &mut self.writes };
-                attempts.made += u64::from(made);
+                attempts.made += u64::from(is_new);
                 attempts.succeeded += u64::from(kind == Kind::Ok);
-                self.is_served.extend((kind == Kind::Ok).then_some(host));
+                self.served_clients.extend((kind == Kind::Ok).then_some(host));
             }
         };
         match event {
@@ -137,7 +138,7 @@ impl TestSetup {
             HistoryEvent::Reported { request, kind, .. } => count(request, true, *kind),
             HistoryEvent::RunStarted { is_final } => {
                 self.clients.insert(host, *is_final);
-                self.is_served.remove(&host);
+                self.served_clients.remove(&host);
             }
             HistoryEvent::RunExited { code } => {
                 let commands =
@@ -146,13 +147,13 @@ impl TestSetup {
                 commands.succeeded += u64::from(*code == 0);
                 if *code != 0
                     && !is_final
-                    && self.is_served.contains(&host)
+                    && self.served_clients.contains(&host)
                     && !view.faults_had_effect()
                 {
                     let last = self.hosts.get(&host).and_then(|output| output.last_lines.back());
                     let name = view.name(host);
                     let quote = last.map_or(String::new(), |line| format!("\n{name} | {line}"));
-                    self.failed_by_itself.get_or_insert(format!(
+                    self.failure_without_fault.get_or_insert(format!(
                         "{name} exited with {code} without any fault{quote}"
                     ));
                 }
@@ -173,11 +174,11 @@ impl TestSetup {
 
     /// Whether clients tried and none succeeded, or a server exited before any client started.
     fn has_no_success(&self, view: &View<'_>) -> bool {
-        if self.is_foreign {
+        if self.is_out_of_scope {
             return false;
         }
         if self.clients.is_empty() {
-            return self.servers(view).any(|(_, host)| host.trouble.is_some());
+            return self.servers(view).any(|(_, host)| host.problem.is_some());
         }
         // A server that serves reads but rejects all writes has not been tested either.
         let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.made > 0);
@@ -196,15 +197,15 @@ impl TestSetup {
 
     /// Returns the likely cause, followed by the last output lines of a server and of a client.
     fn diagnosis(&self, view: &View<'_>) -> String {
-        let exited = self.servers(view).find(|(_, host)| host.trouble.is_some());
+        let exited = self.servers(view).find(|(_, host)| host.problem.is_some());
         let server = exited.or_else(|| self.servers(view).next());
         let clients = || self.hosts.range(view.nodes()..).map(|(index, host)| (*index, host));
         let client =
-            clients().find(|(_, host)| host.trouble.is_some()).or_else(|| clients().next());
-        let trouble = |(index, host): (usize, &HostOutput)| {
-            Some(format!("{} {}", view.name(index), host.trouble.as_ref()?))
+            clients().find(|(_, host)| host.problem.is_some()).or_else(|| clients().next());
+        let describe_problem = |(index, host): (usize, &HostOutput)| {
+            Some(format!("{} {}", view.name(index), host.problem.as_ref()?))
         };
-        let mut causes: Vec<String> = exited.and_then(trouble).into_iter().collect();
+        let mut causes: Vec<String> = exited.and_then(describe_problem).into_iter().collect();
         if exited.is_none() {
             let attempts = format!(
                 "{} attempted, none succeeded",
@@ -212,14 +213,14 @@ impl TestSetup {
             );
             let otherwise =
                 if self.operations() > 0 { &attempts } else { "no client command finished" };
-            causes.push(client.and_then(trouble).unwrap_or_else(|| otherwise.to_string()));
-            causes.extend(server.map(|(index, host)| listening(view.name(index), host)));
+            causes.push(client.and_then(describe_problem).unwrap_or_else(|| otherwise.to_string()));
+            causes.extend(server.map(|(index, host)| describe_listeners(view.name(index), host)));
         }
         let mut text = format!("no client succeeded, even without faults: {}", causes.join("; "));
         let quoted =
             [server.map(|host| (host, SERVER_LINES)), client.map(|host| (host, CLIENT_LINES))];
-        for ((index, host), most) in quoted.into_iter().flatten() {
-            let lines = host.last_lines.iter().skip(host.last_lines.len().saturating_sub(most));
+        for ((index, host), limit) in quoted.into_iter().flatten() {
+            let lines = host.last_lines.iter().skip(host.last_lines.len().saturating_sub(limit));
             lines.for_each(|line| text.push_str(&format!("\n{} | {line}", view.name(index))));
         }
         text
@@ -237,7 +238,7 @@ impl TestSetup {
 }
 
 /// Describes the addresses that a server listens on.
-fn listening(name: &str, host: &HostOutput) -> String {
+fn describe_listeners(name: &str, host: &HostOutput) -> String {
     let address = |(address, is_loopback): &(String, bool)| {
         let note = if *is_loopback { " (loopback, which other hosts cannot reach)" } else { "" };
         format!("{address}{note}")
@@ -254,19 +255,19 @@ fn listening(name: &str, host: &HostOutput) -> String {
 impl Check for TestSetup {
     hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent);
 
-    fn hears_whole_run(&self) -> bool {
+    fn observes_whole_run(&self) -> bool {
         true
     }
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         if fact.get::<ClientEvent>().is_some() {
-            self.is_foreign |= !self.clients.contains_key(&fact.host);
+            self.is_out_of_scope |= !self.clients.contains_key(&fact.host);
         } else if let Some(event) = fact.get() {
-            self.kernel(fact, event, view);
+            self.on_kernel_event(fact, event, view);
         } else if let Some(event) = fact.get() {
-            self.program(fact.host, event);
+            self.on_program_event(fact.host, event);
         } else if let Some(event) = fact.get() {
-            self.client(fact.host, event, view);
+            self.on_history_event(fact.host, event, view);
             if view.observed() {
                 self.history.record(fact.host, fact.at, event);
             }
@@ -287,7 +288,7 @@ impl Check for TestSetup {
             return evidence;
         }
         if let Some(text) =
-            self.failed_by_itself.as_ref().filter(|_| self.load_commands.succeeded == 0)
+            self.failure_without_fault.as_ref().filter(|_| self.load_commands.succeeded == 0)
         {
             return evidence.gap(format!("every client run in the load phase failed; {text}"));
         }

@@ -6,24 +6,24 @@ use std::collections::BTreeSet;
 
 use programs::ProgramEvent;
 use seed::check::{Check, Conclusion, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "counts the unsupported syscalls that programs make; a run with one cannot pass",
-    plain::<Unanswered>,
+    without_argument::<UnsupportedSyscalls>,
 );
 
 #[derive(Default)]
-struct Unanswered {
+struct UnsupportedSyscalls {
     calls: BTreeSet<(u64, String)>,
 }
 
-impl Check for Unanswered {
+impl Check for UnsupportedSyscalls {
     hears!(ProgramEvent);
 
-    fn hears_whole_run(&self) -> bool {
+    fn observes_whole_run(&self) -> bool {
         true
     }
 
@@ -35,10 +35,12 @@ impl Check for Unanswered {
     }
 
     fn conclude(&mut self, _: &View<'_>) -> Conclusion {
-        let said = |(call, program): &(u64, String)| format!("{program} made syscall {call}");
+        let describe = |(call, program): &(u64, String)| format!("{program} made syscall {call}");
         match self.calls.first() {
             None => Conclusion::Holds,
-            Some(first) => Conclusion::Undecided(format!("{}, which is unsupported", said(first))),
+            Some(first) => {
+                Conclusion::Undecided(format!("{}, which is unsupported", describe(first)))
+            }
         }
     }
 

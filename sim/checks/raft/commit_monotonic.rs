@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node's commit index never decreases, and all nodes agree on the committed entries",
-    plain::<CommitMonotonic>,
+    without_argument::<CommitMonotonic>,
 );
 
 #[derive(Clone, Copy)]
@@ -33,28 +33,28 @@ struct Commit {
 #[derive(Default)]
 struct CommitMonotonic {
     commits: BTreeMap<u32, Window<Commit>>,
-    known: BTreeMap<(u32, usize), u64>,
+    commit_indexes: BTreeMap<(u32, usize), u64>,
 }
 
 impl CommitMonotonic {
-    fn recovers(&mut self, group: u32, host: usize, index: u64) {
-        self.known.insert((group, host), index);
+    fn on_recovery(&mut self, group: u32, host: usize, index: u64) {
+        self.commit_indexes.insert((group, host), index);
     }
 
-    fn learns(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
-        let known = self.known.entry((group, commit.host)).or_insert(0);
-        let before = std::mem::replace(known, index);
+    fn on_commit(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
+        let commit_index = self.commit_indexes.entry((group, commit.host)).or_insert(0);
+        let before = std::mem::replace(commit_index, index);
         if index < before {
-            let name = node(commit.host);
+            let name = node_name(commit.host);
             let group = of_group(group);
             let text =
                 format!("the commit index of {name}{group} went back from {before} to {index}");
             return Err(Finding::at(commit.host, text));
         }
-        self.agrees(group, index, commit)
+        self.check_agreement(group, index, commit)
     }
 
-    fn agrees(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
+    fn check_agreement(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
         let Some(slot) = self.commits.entry(group).or_default().slot(index) else { return Ok(()) };
         let first = *slot.get_or_insert(commit);
         if (first.term, first.chain) == (commit.term, commit.chain) {
@@ -62,8 +62,8 @@ impl CommitMonotonic {
         }
         let text = format!(
             "{} and {} committed different entries at index {index}{}, with terms {} and {}",
-            node(first.host),
-            node(commit.host),
+            node_name(first.host),
+            node_name(commit.host),
             of_group(group),
             first.term,
             commit.term
@@ -80,14 +80,14 @@ impl Check for CommitMonotonic {
             |term: &u64, chain: &u64| Commit { term: *term, chain: *chain, host: fact.host };
         match fact.get() {
             Some(RaftEvent::Recovered { group, commit, .. }) => {
-                self.recovers(*group, fact.host, *commit);
+                self.on_recovery(*group, fact.host, *commit);
                 Ok(())
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {
-                self.learns(*group, *index, commit(term, chain))
+                self.on_commit(*group, *index, commit(term, chain))
             }
             Some(RaftEvent::SnapshotInstalled { group, index, term, chain, .. }) => {
-                self.agrees(*group, *index, commit(term, chain))
+                self.check_agreement(*group, *index, commit(term, chain))
             }
             _ => Ok(()),
         }
@@ -105,27 +105,27 @@ mod tests {
     #[test]
     fn advancing_and_restarting_pass() {
         let mut check = CommitMonotonic::default();
-        check.learns(0, 3, commit(1, 30, 0)).unwrap();
-        check.learns(0, 5, commit(1, 50, 0)).unwrap();
-        check.recovers(0, 0, 2);
-        check.learns(0, 3, commit(1, 30, 0)).unwrap();
-        check.learns(0, 5, commit(1, 50, 1)).unwrap();
+        check.on_commit(0, 3, commit(1, 30, 0)).unwrap();
+        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
+        check.on_recovery(0, 0, 2);
+        check.on_commit(0, 3, commit(1, 30, 0)).unwrap();
+        check.on_commit(0, 5, commit(1, 50, 1)).unwrap();
     }
 
     #[test]
     fn decreasing_commit_index_fails() {
         let mut check = CommitMonotonic::default();
-        check.learns(0, 5, commit(1, 50, 0)).unwrap();
-        let finding = check.learns(0, 3, commit(1, 30, 0)).unwrap_err();
+        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
+        let finding = check.on_commit(0, 3, commit(1, 30, 0)).unwrap_err();
         assert_eq!(finding.text, "the commit index of n1 went back from 5 to 3");
     }
 
     #[test]
     fn disagreement_across_restarts_fails() {
         let mut check = CommitMonotonic::default();
-        check.learns(0, 5, commit(1, 50, 0)).unwrap();
-        check.recovers(0, 0, 0);
-        let finding = check.learns(0, 5, commit(2, 51, 1)).unwrap_err();
+        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
+        check.on_recovery(0, 0, 0);
+        let finding = check.on_commit(0, 5, commit(2, 51, 1)).unwrap_err();
         assert_eq!(finding.hosts, [0, 1]);
         assert!(finding.text.ends_with("at index 5, with terms 1 and 2"), "{}", finding.text);
     }

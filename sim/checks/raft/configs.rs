@@ -22,24 +22,24 @@ pub(crate) struct Config {
     pub(crate) learners: u64,
 }
 
-fn holds(set: u64, host: usize) -> bool {
+fn contains(set: u64, host: usize) -> bool {
     host < 64 && set >> host & 1 == 1
 }
 
-fn majority(set: u64, counts: &impl Fn(usize) -> bool) -> bool {
-    let all = (0..64).filter(|host| holds(set, *host));
+fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
+    let all = (0..64).filter(|host| contains(set, *host));
     let mut size = 0;
     let mut counted = 0;
     for host in all {
         size += 1;
-        counted += usize::from(counts(host));
+        counted += usize::from(is_included(host));
     }
     counted > size / 2
 }
 
 impl Config {
     /// Returns the configuration that a `ConfigChanged` event reports.
-    pub(crate) fn stated(event: &RaftEvent) -> Option<Config> {
+    pub(crate) fn from_event(event: &RaftEvent) -> Option<Config> {
         match event {
             RaftEvent::ConfigChanged { index, voters, outgoing, learners, .. } => Some(Config {
                 index: *index,
@@ -56,19 +56,20 @@ impl Config {
     }
 
     /// Whether the host is a voter, in either half of a joint configuration.
-    pub(crate) fn votes(&self, host: usize) -> bool {
-        holds(self.voters | self.outgoing, host)
+    pub(crate) fn is_voter(&self, host: usize) -> bool {
+        contains(self.voters | self.outgoing, host)
     }
 
     /// Whether the host is a voter or a learner.
-    pub(crate) fn belongs(&self, host: usize) -> bool {
-        self.votes(host) || holds(self.learners, host)
+    pub(crate) fn is_member(&self, host: usize) -> bool {
+        self.is_voter(host) || contains(self.learners, host)
     }
 
     /// Whether the hosts selected by `is_included` are a majority. A joint configuration needs a
     /// majority of both halves.
-    pub(crate) fn has_quorum(&self, counts: impl Fn(usize) -> bool) -> bool {
-        majority(self.voters, &counts) && (!self.is_joint() || majority(self.outgoing, &counts))
+    pub(crate) fn has_quorum(&self, is_included: impl Fn(usize) -> bool) -> bool {
+        is_majority(self.voters, &is_included)
+            && (!self.is_joint() || is_majority(self.outgoing, &is_included))
     }
 }
 
@@ -81,7 +82,7 @@ pub(crate) struct Configs {
 
 impl Configs {
     /// Records the configuration that `host` now uses.
-    pub(crate) fn note(&mut self, host: usize, config: Config) {
+    pub(crate) fn record(&mut self, host: usize, config: Config) {
         self.by_host.insert(host, config);
         if self.newest.is_none_or(|newest| newest.index <= config.index) {
             self.newest = Some(config);
@@ -90,13 +91,13 @@ impl Configs {
 
     /// Records the configuration that `event` reports, if any. Returns whether there was one.
     pub(crate) fn observe(&mut self, fact: &Fact<'_>, event: &RaftEvent) -> bool {
-        let stated = Config::stated(event);
-        stated.into_iter().for_each(|config| self.note(fact.host, config));
-        stated.is_some()
+        let reported = Config::from_event(event);
+        reported.into_iter().for_each(|config| self.record(fact.host, config));
+        reported.is_some()
     }
 
     /// The configuration that `host` uses.
-    pub(crate) fn of(&self, host: usize) -> Option<&Config> {
+    pub(crate) fn for_host(&self, host: usize) -> Option<&Config> {
         self.by_host.get(&host)
     }
 
@@ -120,7 +121,7 @@ mod tests {
         assert!(joint.has_quorum(|host| host == 0 || host == 2 || host == 3));
         assert!(!joint.has_quorum(|host| host >= 2), "only one of the three old voters");
         assert!(!joint.has_quorum(|host| host <= 2), "only one of the three new voters");
-        assert!(joint.votes(0) && joint.votes(4) && !joint.votes(5) && joint.belongs(5));
+        assert!(joint.is_voter(0) && joint.is_voter(4) && !joint.is_voter(5) && joint.is_member(5));
     }
 
     #[test]
@@ -133,10 +134,10 @@ mod tests {
     #[test]
     fn older_configuration_does_not_replace_newest() {
         let mut configs = Configs::default();
-        configs.note(0, config(0, 0b111, 0));
-        configs.note(0, config(9, 0b110, 0));
-        configs.note(1, config(0, 0b111, 0));
+        configs.record(0, config(0, 0b111, 0));
+        configs.record(0, config(9, 0b110, 0));
+        configs.record(1, config(0, 0b111, 0));
         assert_eq!(configs.newest().map(|c| c.index), Some(9));
-        assert_eq!(configs.of(1).map(|c| c.index), Some(0));
+        assert_eq!(configs.for_host(1).map(|c| c.index), Some(0));
     }
 }

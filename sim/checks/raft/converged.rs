@@ -10,18 +10,18 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::check::{Check, Fact, Finding, LivenessStatus, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::{death, node};
-use crate::common::word::{eventually, plain};
+use crate::common::entry::{eventually, without_argument};
+use crate::common::node::{node_name, termination_cause};
 use crate::raft::configs::Configs;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = eventually(
+pub const WORD: CheckDefinition = eventually(
     "after all faults are healed, all members apply the same log up to the commit index",
-    plain::<Converged>,
+    without_argument::<Converged>,
 );
 
 /// A node's last applied index, and the chain hash at that index if the node reported it.
@@ -42,7 +42,7 @@ struct Converged {
 
 impl Group {
     /// Describes why `nodes` have not converged, or returns `None` if they have.
-    fn awaits(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
+    fn unmet(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
         let furthest = self.applied.values().map(|a| a.0).max().unwrap_or(0).max(self.committed);
         let newest = self.configs.newest();
         let mut lags = Vec::new();
@@ -50,8 +50,8 @@ impl Group {
             lags.push("the configuration is still joint".to_string());
         }
         let mut first: Option<(usize, u64)> = None;
-        for host in nodes.filter(|host| newest.is_none_or(|c| c.belongs(*host))) {
-            let name = node(host);
+        for host in nodes.filter(|host| newest.is_none_or(|c| c.is_member(*host))) {
+            let name = node_name(host);
             match self.applied.get(&host) {
                 None => lags.push(format!("{name} has not recovered")),
                 Some((index, _)) if *index < furthest => {
@@ -60,7 +60,10 @@ impl Group {
                 }
                 Some((_, Some(chain))) => match first {
                     Some((other, known)) if known != *chain => {
-                        lags.push(format!("{name} and {} differ at index {furthest}", node(other)));
+                        lags.push(format!(
+                            "{name} and {} differ at index {furthest}",
+                            node_name(other)
+                        ));
                     }
                     _ => first = Some((host, *chain)),
                 },
@@ -72,18 +75,18 @@ impl Group {
 }
 
 impl Converged {
-    fn awaits(&self, nodes: impl Iterator<Item = usize> + Clone) -> Option<String> {
-        let of = |(id, group): (&u32, &Group)| {
+    fn unmet(&self, nodes: impl Iterator<Item = usize> + Clone) -> Option<String> {
+        let describe = |(id, group): (&u32, &Group)| {
             Some(format!(
                 "the logs{} have not converged: {}",
                 of_group(*id),
-                group.awaits(nodes.clone())?
+                group.unmet(nodes.clone())?
             ))
         };
-        self.groups.iter().find_map(of)
+        self.groups.iter().find_map(describe)
     }
 
-    fn dies(&mut self, host: usize) {
+    fn on_exit(&mut self, host: usize) {
         for group in self.groups.values_mut() {
             group.applied.remove(&host);
         }
@@ -94,8 +97,8 @@ impl Check for Converged {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        if death(fact).is_some() {
-            self.dies(fact.host);
+        if termination_cause(fact).is_some() {
+            self.on_exit(fact.host);
         }
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
@@ -117,10 +120,10 @@ impl Check for Converged {
         Ok(())
     }
 
-    fn standing(&self, view: &View<'_>) -> Standing {
-        match self.awaits((0..view.nodes()).filter(|host| !view.refused(*host))) {
-            None => Standing::Holds,
-            Some(what) => Standing::Awaits(what),
+    fn standing(&self, view: &View<'_>) -> LivenessStatus {
+        match self.unmet((0..view.nodes()).filter(|host| !view.refused(*host))) {
+            None => LivenessStatus::Holds,
+            Some(what) => LivenessStatus::Awaits(what),
         }
     }
 }
@@ -137,23 +140,22 @@ mod tests {
 
     #[test]
     fn equal_logs_converge_even_if_restored_from_snapshot() {
-        assert_eq!(group(9, &[(9, Some(90)), (9, None), (9, Some(90))]).awaits(0..3), None);
-        assert_eq!(Converged::default().awaits(0..3), None);
+        assert_eq!(group(9, &[(9, Some(90)), (9, None), (9, Some(90))]).unmet(0..3), None);
+        assert_eq!(Converged::default().unmet(0..3), None);
     }
 
     #[test]
     fn violation_names_lagging_nodes() {
-        let awaited =
-            group(500, &[(500, Some(1)), (488, Some(2))]).awaits(0..3).expect("not equal");
-        assert_eq!(awaited, "n2 has applied 488 of 500, 12 to go; n3 has not recovered");
-        let all_behind = group(500, &[(499, Some(1)), (499, Some(1))]).awaits(0..2);
+        let text = group(500, &[(500, Some(1)), (488, Some(2))]).unmet(0..3).expect("not equal");
+        assert_eq!(text, "n2 has applied 488 of 500, 12 to go; n3 has not recovered");
+        let all_behind = group(500, &[(499, Some(1)), (499, Some(1))]).unmet(0..2);
         assert!(all_behind.is_some());
     }
 
     #[test]
     fn different_logs_of_equal_length_do_not_converge() {
-        let awaited = group(9, &[(9, Some(90)), (9, Some(91))]).awaits(0..2).expect("not equal");
-        assert_eq!(awaited, "n2 and n1 differ at index 9");
+        let text = group(9, &[(9, Some(90)), (9, Some(91))]).unmet(0..2).expect("not equal");
+        assert_eq!(text, "n2 and n1 differ at index 9");
     }
 
     #[test]
@@ -162,22 +164,22 @@ mod tests {
         let mut group = group(9, &[]);
         group.applied.extend([at(9), at(4), at(9)].into_iter().flatten().enumerate());
         let config = |index, outgoing| Config { index, voters: 0b101, outgoing, learners: 0 };
-        group.configs.note(0, config(3, 0b111));
-        let awaited = group.awaits(0..3).expect("the configuration is joint");
-        assert!(awaited.contains("is still joint") && awaited.contains("n2 has applied 4"));
-        group.configs.note(0, config(4, 0));
-        assert_eq!(group.awaits(0..3), None);
+        group.configs.record(0, config(3, 0b111));
+        let text = group.unmet(0..3).expect("the configuration is joint");
+        assert!(text.contains("is still joint") && text.contains("n2 has applied 4"));
+        group.configs.record(0, config(4, 0));
+        assert_eq!(group.unmet(0..3), None);
     }
 
     #[test]
     fn node_that_is_down_has_not_converged() {
         let mut check = Converged::default();
         check.groups.insert(0, group(9, &[(9, Some(90)), (9, Some(90))]));
-        check.dies(1);
+        check.on_exit(1);
         assert_eq!(
-            check.awaits(0..2).expect("n2 is down"),
+            check.unmet(0..2).expect("n2 is down"),
             "the logs have not converged: n2 has not recovered"
         );
-        assert_eq!(check.awaits(0..1), None, "a node that refused to serve is ignored");
+        assert_eq!(check.unmet(0..1), None, "a node that refused to serve is ignored");
     }
 }

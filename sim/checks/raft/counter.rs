@@ -6,15 +6,15 @@ use host::Event;
 use raft_driver::event::RaftEvent::{self, AppendAcked, Appended, Applied, Committed};
 use seed::check::{Check, Fact};
 
-use crate::common::counter::seen_except;
+use crate::common::counter::event_counter_except;
 
 /// Creates a check that counts the events for which `is_match` is true. It skips the events that
 /// are emitted for every log entry.
-pub(super) fn seen(
+pub(super) fn count_events(
     argument: Option<&str>,
-    sees: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
+    is_match: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
-    seen_except::<RaftEvent>(argument, is_per_entry, sees)
+    event_counter_except::<RaftEvent>(argument, is_per_entry, is_match)
 }
 
 fn is_per_entry(event: &dyn Event) -> bool {

@@ -6,15 +6,15 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::sometimes;
-use crate::raft::counter::seen;
+use crate::common::entry::sometimes;
+use crate::raft::counter::count_events;
 
-pub const WORD: CheckWord =
-    sometimes("a node waited for disk space and then resumed", |a| seen(a, sees));
+pub const WORD: CheckDefinition =
+    sometimes("a node waited for disk space and then resumed", |a| count_events(a, is_match));
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_match(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::DiskRoom { .. }))
 }
 
@@ -27,7 +27,7 @@ mod tests {
     fn only_finished_wait_counts() {
         let full = RaftEvent::DiskFull { group: 0, segment: 3 };
         let room = RaftEvent::DiskRoom { group: 0, waited_ns: 5 };
-        assert_eq!(count(sees, &[(0, &full)]), 0);
-        assert_eq!(count(sees, &[(0, &full), (0, &room)]), 1);
+        assert_eq!(count(is_match, &[(0, &full)]), 0);
+        assert_eq!(count(is_match, &[(0, &full), (0, &room)]), 1);
     }
 }

@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always("a term has at most one leader", plain::<ElectionSafety>);
+pub const WORD: CheckDefinition =
+    always("a term has at most one leader", without_argument::<ElectionSafety>);
 
 /// The winner of each (group, term).
 #[derive(Default)]
@@ -25,13 +26,13 @@ struct ElectionSafety {
 }
 
 impl ElectionSafety {
-    fn wins(&mut self, group: u32, term: u64, host: usize) -> Result<(), Finding> {
+    fn on_elected(&mut self, group: u32, term: u64, host: usize) -> Result<(), Finding> {
         let first = *self.winners.entry((group, term)).or_insert(host);
         if first == host {
             return Ok(());
         }
-        let a = node(first);
-        let b = node(host);
+        let a = node_name(first);
+        let b = node_name(host);
         let group = of_group(group);
         let text = format!("{a} and {b} both won term {term}{group}");
         Err(Finding { hosts: vec![first, host], text })
@@ -43,7 +44,9 @@ impl Check for ElectionSafety {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(RaftEvent::Leader { group, term, .. }) => self.wins(*group, *term, fact.host),
+            Some(RaftEvent::Leader { group, term, .. }) => {
+                self.on_elected(*group, *term, fact.host)
+            }
             _ => Ok(()),
         }
     }
@@ -57,15 +60,15 @@ mod tests {
     fn different_terms_and_groups_may_have_different_leaders() {
         let mut check = ElectionSafety::default();
         for (group, term, host) in [(0, 1, 0), (0, 2, 1), (1, 2, 2), (0, 2, 1)] {
-            assert_eq!(check.wins(group, term, host), Ok(()));
+            assert_eq!(check.on_elected(group, term, host), Ok(()));
         }
     }
 
     #[test]
     fn second_leader_in_a_term_fails() {
         let mut check = ElectionSafety::default();
-        check.wins(0, 4, 0).unwrap();
-        let finding = check.wins(0, 4, 2).unwrap_err();
+        check.on_elected(0, 4, 0).unwrap();
+        let finding = check.on_elected(0, 4, 2).unwrap_err();
         assert_eq!(finding.hosts, [0, 2]);
         assert_eq!(finding.text, "n1 and n3 both won term 4");
     }

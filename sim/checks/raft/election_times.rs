@@ -17,24 +17,24 @@ use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::death;
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
+use crate::common::node::termination_cause;
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures one election, from the first leader failure or else from the boot of all nodes: \
      election_won (until a stable leader is elected), election_heard (until its first follower), \
      elections_split (terms in between without a winner)",
-    plain::<ElectionTimes>,
+    without_argument::<ElectionTimes>,
 );
 
 /// The winner of a term, and when the first other node followed it.
 #[derive(Debug)]
-struct Won {
+struct Winner {
     host: usize,
     at: Time,
-    heard: Option<Time>,
+    first_followed_at: Option<Time>,
     followers: BTreeSet<usize>,
 }
 
@@ -49,57 +49,57 @@ struct Election {
 #[derive(Default)]
 struct ElectionTimes {
     /// When the election began.
-    from: Time,
+    start: Time,
     /// Whether a leader has failed.
-    died: bool,
+    has_leader_failed: bool,
     /// The most recent stable leader.
     leader: Option<usize>,
     /// The terms since `start` that had a candidate, each with its winner if any.
-    terms: BTreeMap<u64, Option<Won>>,
+    terms: BTreeMap<u64, Option<Winner>>,
     result: Option<Election>,
 }
 
 impl ElectionTimes {
     fn begin(&mut self, at: Time) {
-        self.from = at;
+        self.start = at;
         self.terms.clear();
         self.result = None;
     }
 
-    fn recovered(&mut self, at: Time) {
-        if self.leader.is_none() && !self.died {
+    fn on_recovery(&mut self, at: Time) {
+        if self.leader.is_none() && !self.has_leader_failed {
             self.begin(at);
         }
     }
 
-    fn dies(&mut self, host: usize, at: Time) {
-        if self.leader == Some(host) && !self.died {
-            self.died = true;
+    fn on_exit(&mut self, host: usize, at: Time) {
+        if self.leader == Some(host) && !self.has_leader_failed {
+            self.has_leader_failed = true;
             self.begin(at);
         }
     }
 
-    fn wins(&mut self, host: usize, term: u64, at: Time) {
-        let won = Won { host, at, heard: None, followers: BTreeSet::new() };
+    fn on_elected(&mut self, host: usize, term: u64, at: Time) {
+        let won = Winner { host, at, first_followed_at: None, followers: BTreeSet::new() };
         self.terms.insert(term, Some(won));
     }
 
     /// Records that `host` follows `leader`, which becomes stable once it has a majority of the
     /// `nodes` nodes.
-    fn follows(&mut self, host: usize, (leader, term): (u64, u64), at: Time, nodes: usize) {
+    fn on_follower(&mut self, host: usize, (leader, term): (u64, u64), at: Time, nodes: usize) {
         let won = self.terms.get_mut(&term).and_then(Option::as_mut);
         let Some(won) = won.filter(|won| won.host as u64 + 1 == leader && won.host != host) else {
             return;
         };
-        won.heard.get_or_insert(at);
+        won.first_followed_at.get_or_insert(at);
         won.followers.insert(host);
         if (won.followers.len() + 1) * 2 > nodes {
-            self.lasts(leader as usize - 1, term);
+            self.mark_stable(leader as usize - 1, term);
         }
     }
 
     /// Marks `host` as a stable leader if it won `term`, and records the result.
-    fn lasts(&mut self, host: usize, term: u64) {
+    fn mark_stable(&mut self, host: usize, term: u64) {
         let Some(Some(won)) = self.terms.get(&term) else { return };
         if won.host != host || self.result.is_some() {
             return;
@@ -107,8 +107,9 @@ impl ElectionTimes {
         self.leader = Some(host);
         let earlier = self.terms.range(..term);
         let split = earlier.filter(|(_, won)| won.is_none()).count() as u64;
-        let since = |at: Time| at - self.from;
-        self.result = Some(Election { won: since(won.at), heard: won.heard.map(since), split });
+        let since = |at: Time| at - self.start;
+        self.result =
+            Some(Election { won: since(won.at), heard: won.first_followed_at.map(since), split });
     }
 }
 
@@ -119,19 +120,19 @@ impl Check for ElectionTimes {
         let host = fact.host;
         let at = fact.at;
         match fact.get() {
-            Some(RaftEvent::Recovered { .. }) => self.recovered(at),
+            Some(RaftEvent::Recovered { .. }) => self.on_recovery(at),
             Some(RaftEvent::Candidate { term, .. }) => {
                 self.terms.entry(*term).or_default();
             }
             Some(RaftEvent::Leader { term, .. }) => {
-                self.wins(host, *term, at);
+                self.on_elected(host, *term, at);
             }
             Some(RaftEvent::Follower { term, leader, .. }) => {
-                self.follows(host, (*leader, *term), at, view.nodes());
+                self.on_follower(host, (*leader, *term), at, view.nodes());
             }
-            Some(RaftEvent::Committed { term, .. }) => self.lasts(host, *term),
+            Some(RaftEvent::Committed { term, .. }) => self.mark_stable(host, *term),
             Some(_) => {}
-            None if death(fact).is_some() => self.dies(host, at),
+            None if termination_cause(fact).is_some() => self.on_exit(host, at),
             None => {}
         }
         Ok(())
@@ -152,14 +153,14 @@ mod tests {
 
     fn elected() -> ElectionTimes {
         let mut times = ElectionTimes::default();
-        times.recovered(10);
-        times.recovered(30);
+        times.on_recovery(10);
+        times.on_recovery(30);
         times.terms.insert(2, None);
-        times.wins(1, 3, 130);
-        times.follows(2, (0, 3), 140, 5);
-        times.follows(1, (2, 3), 145, 5);
-        times.follows(2, (2, 3), 150, 5);
-        times.follows(2, (2, 3), 155, 5);
+        times.on_elected(1, 3, 130);
+        times.on_follower(2, (0, 3), 140, 5);
+        times.on_follower(1, (2, 3), 145, 5);
+        times.on_follower(2, (2, 3), 150, 5);
+        times.on_follower(2, (2, 3), 155, 5);
         times
     }
 
@@ -167,49 +168,49 @@ mod tests {
     fn election_starts_at_last_boot_and_needs_majority() {
         let mut times = elected();
         assert_eq!(times.result, None, "two of five follow");
-        times.lasts(2, 3);
+        times.mark_stable(2, 3);
         assert_eq!(times.result, None, "a follower's commit does not make it a stable leader");
-        times.follows(3, (2, 3), 160, 5);
+        times.on_follower(3, (2, 3), 160, 5);
         let result = Election { won: 100, heard: Some(120), split: 1 };
         assert_eq!(times.result, Some(result));
-        times.recovered(500);
+        times.on_recovery(500);
         assert_eq!(times.result, Some(result), "a later boot is ignored");
     }
 
     #[test]
     fn first_leader_failure_restarts_measurement() {
         let mut times = elected();
-        times.lasts(1, 3);
-        times.dies(4, 900);
+        times.mark_stable(1, 3);
+        times.on_exit(4, 900);
         assert!(times.result.is_some(), "a follower died");
-        times.dies(1, 1000);
+        times.on_exit(1, 1000);
         assert_eq!(times.result, None);
-        times.recovered(1100);
-        times.wins(2, 4, 1200);
-        times.lasts(2, 4);
+        times.on_recovery(1100);
+        times.on_elected(2, 4, 1200);
+        times.mark_stable(2, 4);
         assert_eq!(times.result, Some(Election { won: 200, heard: None, split: 0 }));
-        times.dies(2, 5000);
+        times.on_exit(2, 5000);
         assert!(times.result.is_some(), "only the first leader failure counts");
     }
 
     #[test]
     fn leader_deposed_before_reaching_majority_does_not_count() {
         let mut times = ElectionTimes::default();
-        times.recovered(0);
-        times.wins(1, 2, 100);
-        times.follows(3, (2, 2), 150, 5);
-        times.wins(2, 3, 200);
-        times.follows(3, (3, 3), 250, 5);
-        times.follows(4, (2, 2), 260, 4);
+        times.on_recovery(0);
+        times.on_elected(1, 2, 100);
+        times.on_follower(3, (2, 2), 150, 5);
+        times.on_elected(2, 3, 200);
+        times.on_follower(3, (3, 3), 250, 5);
+        times.on_follower(4, (2, 2), 260, 4);
         assert_eq!(
             times.result.map(|r| r.won),
             Some(100),
             "three of four is a majority, even if late"
         );
         let mut times = ElectionTimes::default();
-        times.wins(1, 2, 100);
-        times.wins(2, 3, 200);
-        times.lasts(2, 3);
+        times.on_elected(1, 2, 100);
+        times.on_elected(2, 3, 200);
+        times.mark_stable(2, 3);
         assert_eq!(times.result, Some(Election { won: 200, heard: None, split: 0 }));
     }
 }

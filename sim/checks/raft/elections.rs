@@ -21,18 +21,18 @@ use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::death;
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
+use crate::common::node::termination_cause;
 use crate::raft::configs::Configs;
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures elections: elections (terms started), reelections (those after the first leader), \
      needless_elections (reelections with no node down or paused and no link partitioned for the \
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
      time without a leader, from the first leader to the end of the settle phase)",
-    plain::<Elections>,
+    without_argument::<Elections>,
 );
 
 /// A node's last reported role and term in a group.
@@ -48,63 +48,68 @@ pub(crate) struct State {
 #[derive(Default)]
 pub(crate) struct Group {
     /// The highest term that has started.
-    highest: u64,
+    highest_term: u64,
     /// The state of each running node.
     pub(crate) states: BTreeMap<usize, State>,
     last_leader: Option<usize>,
     /// The group's membership.
     configs: Configs,
     /// The target of a leadership transfer, and the term that it should win.
-    handed: Option<(usize, u64)>,
+    transfer_target: Option<(usize, u64)>,
 }
 
 /// The effect of one event on a group's leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct Transition {
     /// Whether a new term started.
     term_began: bool,
     /// Whether the group has had a leader before.
     had_leader: bool,
     /// Whether the term was started by the target of a leadership transfer.
-    asked_for: bool,
+    is_transfer: bool,
     /// Whether a node other than the previous leader became leader.
     leader_changed: bool,
 }
 
-impl Turn {
+impl Transition {
     /// Whether a term started after the first leader, other than by a leadership transfer.
-    pub(crate) fn begins_without_need(&self) -> bool {
-        self.term_began && self.had_leader && !self.asked_for
+    pub(crate) fn is_unrequested_reelection(&self) -> bool {
+        self.term_began && self.had_leader && !self.is_transfer
     }
 }
 
 impl Group {
-    fn becomes(&mut self, host: usize, role: &'static str, term: u64) -> Turn {
-        let term_began = role != "follower" && term > self.highest;
+    fn set_role(&mut self, host: usize, role: &'static str, term: u64) -> Transition {
+        let term_began = role != "follower" && term > self.highest_term;
         if term_began {
-            self.highest = term;
+            self.highest_term = term;
         }
         self.states.insert(host, State { role, term });
         let had_leader = self.last_leader.is_some();
-        let asked_for = term_began && self.handed == Some((host, term));
-        let mut turn = Turn { term_began, had_leader, asked_for, leader_changed: false };
+        let is_transfer = term_began && self.transfer_target == Some((host, term));
+        let mut transition =
+            Transition { term_began, had_leader, is_transfer, leader_changed: false };
         if role == "leader" {
             let before = self.last_leader.replace(host);
-            turn.leader_changed = before.is_some_and(|b| b != host);
+            transition.leader_changed = before.is_some_and(|b| b != host);
         }
-        turn
+        transition
     }
 
     /// Whether some leader has a quorum among the `nodes` nodes. `connected` returns whether two
     /// nodes are running and can reach each other. A node that has seen a later term does not count
     /// towards the quorum.
-    pub(crate) fn is_led(&self, nodes: usize, hears: impl Fn(usize, usize) -> bool) -> bool {
+    pub(crate) fn has_leader(
+        &self,
+        nodes: usize,
+        connected: impl Fn(usize, usize) -> bool,
+    ) -> bool {
         let leads = |(host, state): (&usize, &State)| {
             let later = |h: usize| self.states.get(&h).is_some_and(|s| s.term > state.term);
-            let follows = |h: usize| h < nodes && hears(*host, h) && !later(h);
+            let follows = |h: usize| h < nodes && connected(*host, h) && !later(h);
             state.role == "leader"
-                && hears(*host, *host)
-                && match self.configs.of(*host) {
+                && connected(*host, *host)
+                && match self.configs.for_host(*host) {
                     Some(config) => config.has_quorum(follows),
                     None => has_majority(nodes, follows),
                 }
@@ -121,21 +126,21 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     /// Processes an event. Returns `None` if the event cannot affect leadership.
-    pub(crate) fn note(&mut self, fact: &Fact<'_>) -> Option<Turn> {
+    pub(crate) fn record(&mut self, fact: &Fact<'_>) -> Option<Transition> {
         let host = fact.host;
         if let Some(event) = fact.get::<KernelEvent>() {
-            if death(fact).is_some() {
+            if termination_cause(fact).is_some() {
                 for group in self.groups.values_mut() {
                     group.states.remove(&host);
                 }
             }
             let matters = !matches!(event, KernelEvent::Fault { .. });
-            return matters.then(Turn::default);
+            return matters.then(Transition::default);
         }
         let event = fact.get::<RaftEvent>()?;
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
             self.groups.entry(event.group()).or_default().configs.observe(fact, event);
-            return Some(Turn::default());
+            return Some(Transition::default());
         }
         let (role, term) = match event {
             RaftEvent::Recovered { term, .. } | RaftEvent::Follower { term, .. } => {
@@ -145,37 +150,37 @@ impl Leadership {
             RaftEvent::Leader { term, .. } => ("leader", *term),
             RaftEvent::TransferStarted { group, term, to } => {
                 let to = usize::try_from(to.saturating_sub(1)).unwrap_or(usize::MAX);
-                self.groups.entry(*group).or_default().handed = Some((to, term + 1));
+                self.groups.entry(*group).or_default().transfer_target = Some((to, term + 1));
                 return None;
             }
             _ => return None,
         };
         let group = self.groups.entry(event.group()).or_default();
-        Some(group.becomes(host, role, term))
+        Some(group.set_role(host, role, term))
     }
 
     /// Whether every group that ever had a leader has one now.
-    fn keeps_leaders(&self, view: &View<'_>) -> bool {
+    fn has_kept_leaders(&self, view: &View<'_>) -> bool {
         let mut groups = self.groups.values().filter(|g| g.last_leader.is_some());
-        groups.all(|g| g.is_led(view.nodes(), |a, b| hears(view, a, b)))
+        groups.all(|g| g.has_leader(view.nodes(), |a, b| are_connected(view, a, b)))
     }
 
     /// Whether every group has a leader.
-    pub(crate) fn is_led(&self, view: &View<'_>) -> bool {
-        let led = |g: &Group| g.is_led(view.nodes(), |a, b| hears(view, a, b));
+    pub(crate) fn has_leaders(&self, view: &View<'_>) -> bool {
+        let led = |g: &Group| g.has_leader(view.nodes(), |a, b| are_connected(view, a, b));
         !self.groups.is_empty() && self.groups.values().all(led)
     }
 }
 
 /// Whether both hosts are running and can reach each other.
-fn hears(view: &View<'_>, a: usize, b: usize) -> bool {
+fn are_connected(view: &View<'_>, a: usize, b: usize) -> bool {
     let runs = |h: usize| view.live(h) && !view.paused(h);
-    let talk = a == b || (view.reaches(a, b) && view.reaches(b, a));
-    runs(a) && runs(b) && talk
+    let is_reachable = a == b || (view.reaches(a, b) && view.reaches(b, a));
+    runs(a) && runs(b) && is_reachable
 }
 
-fn has_majority(nodes: usize, counts: impl Fn(usize) -> bool) -> bool {
-    (0..nodes).filter(|h| counts(*h)).count() > nodes / 2
+fn has_majority(nodes: usize, is_included: impl Fn(usize) -> bool) -> bool {
+    (0..nodes).filter(|h| is_included(*h)).count() > nodes / 2
 }
 
 /// Accumulates the periods in which something, such as a leader or a lease, is absent.
@@ -188,8 +193,8 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     /// Records whether the tracked thing is present from time `at` on.
-    pub(crate) fn now(&mut self, at: Time, there: bool) {
-        match (there, self.since) {
+    pub(crate) fn update(&mut self, at: Time, is_present: bool) {
+        match (is_present, self.since) {
             (false, None) => self.since = Some(at),
             (true, Some(_)) => {
                 (self.total, self.longest) = self.until(at);
@@ -212,37 +217,37 @@ impl Gaps {
 }
 
 /// The grace period after a disturbance, during which elections are not needless.
-pub(crate) struct Excuse {
-    lasts: Time,
+pub(crate) struct GracePeriod {
+    duration: Time,
     /// The time of the last disturbance. It starts at 0, because booting is one.
-    since: Time,
+    last_disturbance: Time,
 }
 
-impl Excuse {
+impl GracePeriod {
     /// The default duration: 1 s, which is a few election timeouts.
-    pub(crate) const USUAL: Time = 1_000_000_000;
+    pub(crate) const DEFAULT: Time = 1_000_000_000;
 
-    pub(crate) fn new(lasts: Time) -> Excuse {
-        Excuse { lasts, since: 0 }
+    pub(crate) fn new(duration: Time) -> GracePeriod {
+        GracePeriod { duration, last_disturbance: 0 }
     }
 
     /// Restarts the grace period if the event can cause an election.
-    pub(crate) fn note(&mut self, fact: &Fact<'_>) {
-        if disturbs(fact) {
-            self.since = fact.at;
+    pub(crate) fn record(&mut self, fact: &Fact<'_>) {
+        if is_disturbance(fact) {
+            self.last_disturbance = fact.at;
         }
     }
 
     /// Returns the time since the last disturbance, or `None` during the grace period.
-    pub(crate) fn is_over(&self, now: Time) -> Option<Time> {
-        let quiet = now - self.since;
-        (quiet > self.lasts).then_some(quiet)
+    pub(crate) fn quiet_time(&self, now: Time) -> Option<Time> {
+        let quiet = now - self.last_disturbance;
+        (quiet > self.duration).then_some(quiet)
     }
 }
 
 /// Whether the event can cause an election: a failure, the end of a failure, or a leadership
 /// transfer.
-fn disturbs(fact: &Fact<'_>) -> bool {
+fn is_disturbance(fact: &Fact<'_>) -> bool {
     let by_kernel = matches!(
         fact.get(),
         Some(
@@ -271,9 +276,9 @@ struct Elections {
     needless: u64,
     changes: u64,
     gaps: Gaps,
-    excuse: Excuse,
+    grace_period: GracePeriod,
     /// Whether there is no leader and the last one was lost during a failure.
-    bereft: bool,
+    lost_leader_to_failure: bool,
 }
 
 impl Default for Elections {
@@ -285,8 +290,8 @@ impl Default for Elections {
             needless: 0,
             changes: 0,
             gaps: Gaps::default(),
-            excuse: Excuse::new(Excuse::USUAL),
-            bereft: false,
+            grace_period: GracePeriod::new(GracePeriod::DEFAULT),
+            lost_leader_to_failure: false,
         }
     }
 }
@@ -294,17 +299,18 @@ impl Default for Elections {
 impl Elections {
     /// Records whether there is a leader from time `at` on. `disturbed` is whether a failure is
     /// active or recent.
-    fn follow(&mut self, at: Time, led: bool, disturbed: bool) {
-        let goes = !led && !self.gaps.is_open();
-        self.gaps.now(at, led);
-        self.bereft = !led && if goes { disturbed } else { self.bereft };
+    fn update_leader(&mut self, at: Time, has_leader: bool, disturbed: bool) {
+        let just_lost = !has_leader && !self.gaps.is_open();
+        self.gaps.update(at, has_leader);
+        self.lost_leader_to_failure =
+            !has_leader && if just_lost { disturbed } else { self.lost_leader_to_failure };
     }
 
-    fn tally(&mut self, turn: &Turn, disturbed: bool) {
-        self.elections += u64::from(turn.term_began);
-        self.reelections += u64::from(turn.term_began && turn.had_leader);
-        self.needless += u64::from(turn.begins_without_need() && !disturbed);
-        self.changes += u64::from(turn.leader_changed);
+    fn tally(&mut self, transition: &Transition, disturbed: bool) {
+        self.elections += u64::from(transition.term_began);
+        self.reelections += u64::from(transition.term_began && transition.had_leader);
+        self.needless += u64::from(transition.is_unrequested_reelection() && !disturbed);
+        self.changes += u64::from(transition.leader_changed);
     }
 }
 
@@ -312,11 +318,11 @@ impl Check for Elections {
     hears!(KernelEvent, RaftEvent; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.excuse.note(fact);
-        let Some(turn) = self.leadership.note(fact) else { return Ok(()) };
-        let disturbed = view.disturbed() || self.excuse.is_over(fact.at).is_none();
-        self.tally(&turn, disturbed || self.bereft);
-        self.follow(fact.at, self.leadership.keeps_leaders(view), disturbed);
+        self.grace_period.record(fact);
+        let Some(transition) = self.leadership.record(fact) else { return Ok(()) };
+        let disturbed = view.disturbed() || self.grace_period.quiet_time(fact.at).is_none();
+        self.tally(&transition, disturbed || self.lost_leader_to_failure);
+        self.update_leader(fact.at, self.leadership.has_kept_leaders(view), disturbed);
         Ok(())
     }
 
@@ -341,111 +347,117 @@ mod tests {
     use crate::raft::configs::Config;
 
     /// Whether a group of three nodes has a leader while the `isolated` nodes are partitioned off.
-    fn led(group: &Group, deaf: &[usize]) -> bool {
-        group.is_led(3, |a, b| a == b || !deaf.contains(&a) && !deaf.contains(&b))
+    fn has_leader_despite(group: &Group, isolated: &[usize]) -> bool {
+        group.has_leader(3, |a, b| a == b || !isolated.contains(&a) && !isolated.contains(&b))
     }
 
     #[test]
     fn leader_needs_majority_without_later_term() {
         let mut group = Group::default();
-        group.becomes(0, "leader", 1);
-        group.becomes(1, "candidate", 2);
-        assert!(led(&group, &[]), "no other node has seen the new term");
-        assert!(led(&group, &[1]), "a partitioned candidate does not affect the leader");
-        assert!(!led(&group, &[2]));
-        group.becomes(2, "follower", 2);
-        assert!(!led(&group, &[]), "a majority has seen the later term");
+        group.set_role(0, "leader", 1);
+        group.set_role(1, "candidate", 2);
+        assert!(has_leader_despite(&group, &[]), "no other node has seen the new term");
+        assert!(
+            has_leader_despite(&group, &[1]),
+            "a partitioned candidate does not affect the leader"
+        );
+        assert!(!has_leader_despite(&group, &[2]));
+        group.set_role(2, "follower", 2);
+        assert!(!has_leader_despite(&group, &[]), "a majority has seen the later term");
         group.states.remove(&1);
-        assert!(led(&group, &[]), "a node that has just booted has no term");
+        assert!(has_leader_despite(&group, &[]), "a node that has just booted has no term");
     }
 
     #[test]
     fn leader_needs_quorum_of_both_halves_and_no_learners() {
         let mut group = Group::default();
-        group.becomes(0, "leader", 3);
+        group.set_role(0, "leader", 3);
         let config = |index, voters, outgoing| Config { index, voters, outgoing, learners: 0b100 };
-        group.configs.note(0, config(1, 0b011, 0));
-        assert!(led(&group, &[2]), "a learner is not needed");
-        assert!(!led(&group, &[1]), "a learner does not count");
-        group.becomes(2, "candidate", 9);
-        assert!(led(&group, &[]), "a learner's later term does not affect the leader");
-        group.configs.note(0, config(2, 0b110, 0b011));
-        assert!(!led(&group, &[]), "a voter of the new half has a later term");
-        group.becomes(2, "follower", 3);
+        group.configs.record(0, config(1, 0b011, 0));
+        assert!(has_leader_despite(&group, &[2]), "a learner is not needed");
+        assert!(!has_leader_despite(&group, &[1]), "a learner does not count");
+        group.set_role(2, "candidate", 9);
         assert!(
-            led(&group, &[]),
+            has_leader_despite(&group, &[]),
+            "a learner's later term does not affect the leader"
+        );
+        group.configs.record(0, config(2, 0b110, 0b011));
+        assert!(!has_leader_despite(&group, &[]), "a voter of the new half has a later term");
+        group.set_role(2, "follower", 3);
+        assert!(
+            has_leader_despite(&group, &[]),
             "the leader counts until it leaves, although it is not in the new half"
         );
     }
 
     #[test]
     fn grace_period_follows_a_failure() {
-        let mut excuse = Excuse::new(1_000);
+        let mut excuse = GracePeriod::new(1_000);
         let crashed = KernelEvent::Crashed { tasks: 1 };
-        excuse.note(&Fact { at: 5_000, host: 0, boot: 1, event: &crashed });
-        assert_eq!(excuse.is_over(6_000), None);
-        assert_eq!(excuse.is_over(6_001), Some(1_001));
+        excuse.record(&Fact { at: 5_000, host: 0, boot: 1, event: &crashed });
+        assert_eq!(excuse.quiet_time(6_000), None);
+        assert_eq!(excuse.quiet_time(6_001), Some(1_001));
     }
 
     #[test]
     fn term_starts_once_and_only_another_node_is_a_leader_change() {
         let mut group = Group::default();
-        assert!(group.becomes(0, "candidate", 1).term_began);
-        assert!(!group.becomes(1, "candidate", 1).term_began);
-        assert_eq!(group.becomes(0, "leader", 1), Turn::default());
-        assert!(group.becomes(1, "follower", 1).had_leader);
-        assert!(group.becomes(1, "candidate", 2).term_began);
-        assert!(group.becomes(1, "leader", 2).leader_changed);
-        assert!(!group.becomes(1, "leader", 3).leader_changed);
+        assert!(group.set_role(0, "candidate", 1).term_began);
+        assert!(!group.set_role(1, "candidate", 1).term_began);
+        assert_eq!(group.set_role(0, "leader", 1), Transition::default());
+        assert!(group.set_role(1, "follower", 1).had_leader);
+        assert!(group.set_role(1, "candidate", 2).term_began);
+        assert!(group.set_role(1, "leader", 2).leader_changed);
+        assert!(!group.set_role(1, "leader", 3).leader_changed);
     }
 
     #[test]
     fn leader_without_majority_does_not_count() {
         let mut group = Group::default();
-        assert!(!led(&group, &[]));
-        group.becomes(0, "leader", 1);
-        assert!(led(&group, &[]));
-        assert!(!led(&group, &[0]));
-        group.becomes(1, "leader", 2);
-        group.becomes(2, "follower", 2);
-        assert!(led(&group, &[0]), "the old leader has not noticed yet");
-        assert!(!led(&group, &[1]));
+        assert!(!has_leader_despite(&group, &[]));
+        group.set_role(0, "leader", 1);
+        assert!(has_leader_despite(&group, &[]));
+        assert!(!has_leader_despite(&group, &[0]));
+        group.set_role(1, "leader", 2);
+        group.set_role(2, "follower", 2);
+        assert!(has_leader_despite(&group, &[0]), "the old leader has not noticed yet");
+        assert!(!has_leader_despite(&group, &[1]));
     }
 
     #[test]
     fn terminated_node_is_not_leader() {
         for event in [KernelEvent::Crashed { tasks: 3 }, KernelEvent::OutOfMemory { held: 9 }] {
             let mut leadership = Leadership::default();
-            leadership.groups.entry(1).or_default().becomes(4, "leader", 2);
-            leadership.note(&Fact { at: 5, host: 4, boot: 1, event: &event });
-            assert!(!leadership.groups[&1].is_led(5, |_, _| true));
+            leadership.groups.entry(1).or_default().set_role(4, "leader", 2);
+            leadership.record(&Fact { at: 5, host: 4, boot: 1, event: &event });
+            assert!(!leadership.groups[&1].has_leader(5, |_, _| true));
         }
     }
 
     #[test]
     fn election_is_needless_only_after_first_leader_and_without_fault() {
         let mut check = Elections::default();
-        let first = Turn { term_began: true, ..Turn::default() };
-        let later = Turn { had_leader: true, ..first };
+        let first = Transition { term_began: true, ..Transition::default() };
+        let later = Transition { had_leader: true, ..first };
         check.tally(&first, false);
         check.tally(&later, true);
         assert_eq!((check.elections, check.reelections, check.needless), (2, 1, 0));
         check.tally(&later, false);
-        check.tally(&Turn::default(), false);
+        check.tally(&Transition::default(), false);
         assert_eq!((check.elections, check.needless), (3, 1));
     }
 
     #[test]
     fn election_by_leadership_transfer_is_not_needless() {
-        let hands = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
-        let stands = |term| RaftEvent::Candidate { group: 1, term };
+        let transfer = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
+        let candidate = |term| RaftEvent::Candidate { group: 1, term };
         let needless = |host: usize, term| {
             let mut leadership = Leadership::default();
-            leadership.groups.entry(1).or_default().becomes(0, "leader", 3);
-            leadership.note(&Fact { at: 5, host: 0, boot: 1, event: &hands });
-            let event = stands(term);
-            let turn = leadership.note(&Fact { at: 6, host, boot: 1, event: &event });
-            turn.expect("a term begins").begins_without_need()
+            leadership.groups.entry(1).or_default().set_role(0, "leader", 3);
+            leadership.record(&Fact { at: 5, host: 0, boot: 1, event: &transfer });
+            let event = candidate(term);
+            let transition = leadership.record(&Fact { at: 6, host, boot: 1, event: &event });
+            transition.expect("a term begins").is_unrequested_reelection()
         };
         assert!(!needless(1, 4));
         assert!(needless(2, 4), "this node is not the transfer's target");
@@ -455,20 +467,20 @@ mod tests {
     #[test]
     fn leader_lost_to_failure_excuses_elections_until_next_leader() {
         let mut check = Elections::default();
-        check.follow(5, false, true);
-        check.follow(6, false, false);
-        assert!(check.bereft);
-        check.follow(7, true, false);
-        check.follow(8, false, false);
-        check.follow(9, false, true);
-        assert!(!check.bereft, "nothing had failed when the leader was lost");
+        check.update_leader(5, false, true);
+        check.update_leader(6, false, false);
+        assert!(check.lost_leader_to_failure);
+        check.update_leader(7, true, false);
+        check.update_leader(8, false, false);
+        check.update_leader(9, false, true);
+        assert!(!check.lost_leader_to_failure, "nothing had failed when the leader was lost");
     }
 
     #[test]
     fn gaps_include_the_one_in_progress() {
         let mut gaps = Gaps::default();
-        for (at, there) in [(5, true), (10, false), (12, false), (17, true), (30, false)] {
-            gaps.now(at, there);
+        for (at, is_present) in [(5, true), (10, false), (12, false), (17, true), (30, false)] {
+            gaps.update(at, is_present);
         }
         assert_eq!(gaps.until(33), (10, 7));
         assert_eq!(gaps.until(50), (27, 20));

@@ -17,24 +17,24 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::{RaftEvent, wal_file};
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node acknowledges a log entry only once it would survive a power loss",
-    plain::<FsyncBeforeAck>,
+    without_argument::<FsyncBeforeAck>,
 );
 
 #[derive(Default)]
 struct FsyncBeforeAck {
     /// The oldest segment of each node that no snapshot has replaced.
-    oldest: BTreeMap<usize, u64>,
+    oldest_segments: BTreeMap<usize, u64>,
     /// The most recent segment and its file name, cached because there are thousands of
     /// acknowledgements but only tens of segments.
-    named: Option<(u64, String)>,
+    cached_file: Option<(u64, String)>,
 }
 
 /// An acknowledgement of a log entry, with the entry's end offset in its WAL segment.
@@ -47,24 +47,24 @@ struct Ack {
 }
 
 impl FsyncBeforeAck {
-    fn acks(
+    fn check_ack(
         &mut self,
         host: usize,
         ack: &Ack,
         durable: impl Fn(&str) -> u64,
     ) -> Result<(), Finding> {
-        if self.oldest.get(&host).is_some_and(|oldest| ack.segment < *oldest) {
+        if self.oldest_segments.get(&host).is_some_and(|oldest| ack.segment < *oldest) {
             return Ok(());
         }
-        let named = self.named.take().filter(|(segment, _)| *segment == ack.segment);
+        let cached = self.cached_file.take().filter(|(segment, _)| *segment == ack.segment);
         let (_, file) =
-            self.named.insert(named.unwrap_or_else(|| (ack.segment, wal_file(ack.segment))));
+            self.cached_file.insert(cached.unwrap_or_else(|| (ack.segment, wal_file(ack.segment))));
         let missing = ack.end.saturating_sub(durable(file));
         if missing == 0 {
             return Ok(());
         }
         let Ack { group, index, to, .. } = ack;
-        let name = node(host);
+        let name = node_name(host);
         let group = of_group(*group);
         let text = format!(
             "{name} acknowledged entry {index}{group} to n{to} while {missing} bytes of {file} \
@@ -83,10 +83,10 @@ impl Check for FsyncBeforeAck {
                 let segment = *wal_segment;
                 let end = *wal_end;
                 let ack = Ack { group: *group, index: *index, to: *to, segment, end };
-                self.acks(fact.host, &ack, |file| view.durable_len(fact.host, file))
+                self.check_ack(fact.host, &ack, |file| view.durable_len(fact.host, file))
             }
             Some(RaftEvent::Compacted { first, .. }) => {
-                self.oldest.insert(fact.host, *first);
+                self.oldest_segments.insert(fact.host, *first);
                 Ok(())
             }
             _ => Ok(()),
@@ -103,13 +103,13 @@ mod tests {
     #[test]
     fn durable_entries_may_be_acknowledged() {
         let mut check = FsyncBeforeAck::default();
-        check.acks(1, &ACK, |_| 400).unwrap();
-        check.acks(1, &ACK, |file| if file == "wal/00000002" { 900 } else { 0 }).unwrap();
+        check.check_ack(1, &ACK, |_| 400).unwrap();
+        check.check_ack(1, &ACK, |file| if file == "wal/00000002" { 900 } else { 0 }).unwrap();
     }
 
     #[test]
     fn acknowledging_entry_that_is_not_durable_fails() {
-        let finding = FsyncBeforeAck::default().acks(1, &ACK, |_| 304).unwrap_err();
+        let finding = FsyncBeforeAck::default().check_ack(1, &ACK, |_| 304).unwrap_err();
         assert_eq!(
             finding.text,
             "n2 acknowledged entry 17 to n1 while 96 bytes of wal/00000002 up to that entry were \
@@ -120,8 +120,8 @@ mod tests {
     #[test]
     fn segment_replaced_by_snapshot_is_not_checked() {
         let mut check = FsyncBeforeAck::default();
-        check.oldest.insert(1, 3);
-        check.acks(1, &ACK, |_| 0).unwrap();
-        assert!(check.acks(0, &ACK, |_| 0).is_err());
+        check.oldest_segments.insert(1, 3);
+        check.check_ack(1, &ACK, |_| 0).unwrap();
+        assert!(check.check_ack(0, &ACK, |_| 0).is_err());
     }
 }

@@ -10,37 +10,37 @@
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::always;
+use crate::common::entry::always;
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "the data that a node has queued for one peer never exceeds the size in parentheses",
     make,
 );
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `in_flight_bounded(9MB)`";
-    let most = parse_size(argument.ok_or(format!("a size is required, {example}"))?)?;
-    if most.0 == 0 {
+    let limit = parse_size(argument.ok_or(format!("a size is required, {example}"))?)?;
+    if limit.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(InFlightBounded { most }))
+    Ok(Box::new(InFlightBounded { limit }))
 }
 
 struct InFlightBounded {
-    most: Size,
+    limit: Size,
 }
 
 impl InFlightBounded {
-    fn judge(&self, fact: &Fact<'_>) -> Result<(), Finding> {
+    fn verify(&self, fact: &Fact<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.most.0 => {
-                let name = node(fact.host);
-                let most = show_size(self.most);
+            Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.limit.0 => {
+                let name = node_name(fact.host);
+                let limit = show_size(self.limit);
                 let text =
-                    format!("{bytes} bytes are queued in {name} for n{to}; the limit is {most}");
+                    format!("{bytes} bytes are queued in {name} for n{to}; the limit is {limit}");
                 Err(Finding::at(fact.host, text))
             }
             _ => Ok(()),
@@ -52,7 +52,7 @@ impl Check for InFlightBounded {
     hears!(RaftEvent; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        self.judge(fact)
+        self.verify(fact)
     }
 }
 
@@ -69,10 +69,10 @@ mod tests {
 
     #[test]
     fn queue_may_reach_but_not_exceed_limit() {
-        let check = InFlightBounded { most: Size(2_000_000) };
+        let check = InFlightBounded { limit: Size(2_000_000) };
         let judge = |bytes| {
             let event = RaftEvent::QueueGrew { group: 0, to: 4, bytes };
-            check.judge(&Fact { at: 1, host: 0, boot: 1, event: &event }).map_err(|f| f.text)
+            check.verify(&Fact { at: 1, host: 0, boot: 1, event: &event }).map_err(|f| f.text)
         };
         assert_eq!(judge(2_000_000), Ok(()));
         assert_eq!(

@@ -12,58 +12,58 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::{death, node};
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::{node_name, termination_cause};
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a leader never overwrites or deletes entries of its own log",
-    plain::<LeaderAppendOnly>,
+    without_argument::<LeaderAppendOnly>,
 );
 
 /// A current leader's term and last log index.
-struct Reign {
+struct LeaderLog {
     term: u64,
     last: u64,
 }
 
 #[derive(Default)]
 struct LeaderAppendOnly {
-    reigns: BTreeMap<(usize, u32), Reign>,
+    leaders: BTreeMap<(usize, u32), LeaderLog>,
 }
 
 impl LeaderAppendOnly {
-    fn note(&mut self, host: usize, event: &RaftEvent) -> Result<(), Finding> {
+    fn record(&mut self, host: usize, event: &RaftEvent) -> Result<(), Finding> {
         let key = (host, event.group());
         match *event {
             RaftEvent::Leader { term, last_index: last, .. } => {
-                self.reigns.insert(key, Reign { term, last });
+                self.leaders.insert(key, LeaderLog { term, last });
             }
             RaftEvent::Follower { .. }
             | RaftEvent::Candidate { .. }
             | RaftEvent::Recovered { .. } => {
-                self.reigns.remove(&key);
+                self.leaders.remove(&key);
             }
             RaftEvent::Appended { group, first, last, .. } => {
-                let Some(reign) = self.reigns.get_mut(&key) else { return Ok(()) };
-                let Reign { term, last: had } = *reign;
-                if first != had + 1 {
-                    let n = node(host);
+                let Some(log) = self.leaders.get_mut(&key) else { return Ok(()) };
+                let LeaderLog { term, last: previous_last } = *log;
+                if first != previous_last + 1 {
+                    let n = node_name(host);
                     let group = of_group(group);
                     let text = format!(
-                        "{n}, leader of term {term}{group} with last index {had}, wrote entries \
+                        "{n}, leader of term {term}{group} with last index {previous_last}, wrote entries \
                          {first} to {last}"
                     );
                     return Err(Finding::at(host, text));
                 }
-                reign.last = last;
+                log.last = last;
             }
             RaftEvent::SnapshotInstalled { group, index, .. } => {
-                let beyond = self.reigns.get(&key).filter(|reign| index > reign.last);
-                let Some(Reign { term, .. }) = beyond else { return Ok(()) };
-                let n = node(host);
+                let beyond = self.leaders.get(&key).filter(|log| index > log.last);
+                let Some(LeaderLog { term, .. }) = beyond else { return Ok(()) };
+                let n = node_name(host);
                 let group = of_group(group);
                 let text = format!(
                     "{n}, leader of term {term}{group}, installed a snapshot at index {index}"
@@ -81,10 +81,10 @@ impl Check for LeaderAppendOnly {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            return self.note(fact.host, event);
+            return self.record(fact.host, event);
         }
-        if death(fact).is_some() {
-            self.reigns.retain(|(host, _), _| *host != fact.host);
+        if termination_cause(fact).is_some() {
+            self.leaders.retain(|(host, _), _| *host != fact.host);
         }
         Ok(())
     }
@@ -94,46 +94,50 @@ impl Check for LeaderAppendOnly {
 mod tests {
     use super::*;
 
-    fn leads(last_index: u64) -> RaftEvent {
+    fn elected(last_index: u64) -> RaftEvent {
         RaftEvent::Leader { group: 1, term: 3, last_index, last_term: 2, chain: 0 }
     }
 
-    fn appends(first: u64, last: u64) -> RaftEvent {
+    fn appended(first: u64, last: u64) -> RaftEvent {
         RaftEvent::Appended { group: 1, first, last, term_last: 3, chain_last: 0 }
     }
 
     #[test]
     fn leader_must_append_at_end_of_log() {
         let mut check = LeaderAppendOnly::default();
-        check.note(0, &leads(7)).unwrap();
-        check.note(0, &appends(8, 9)).unwrap();
-        check.note(0, &appends(10, 10)).unwrap();
-        check.note(1, &appends(3, 4)).unwrap();
-        let finding = check.note(0, &appends(10, 11)).unwrap_err();
+        check.record(0, &elected(7)).unwrap();
+        check.record(0, &appended(8, 9)).unwrap();
+        check.record(0, &appended(10, 10)).unwrap();
+        check.record(1, &appended(3, 4)).unwrap();
+        let finding = check.record(0, &appended(10, 11)).unwrap_err();
         assert_eq!(finding.text, "n1, leader of term 3 with last index 10, wrote entries 10 to 11");
     }
 
     #[test]
     fn append_with_gap_fails() {
         let mut check = LeaderAppendOnly::default();
-        check.note(0, &leads(7)).unwrap();
-        assert!(check.note(0, &appends(9, 9)).is_err());
+        check.record(0, &elected(7)).unwrap();
+        assert!(check.record(0, &appended(9, 9)).is_err());
     }
 
     #[test]
     fn only_followers_may_replace_entries() {
         let mut check = LeaderAppendOnly::default();
-        check.note(0, &leads(7)).unwrap();
-        check.note(0, &RaftEvent::Follower { group: 1, term: 4, leader: 2 }).unwrap();
-        check.note(0, &appends(5, 5)).unwrap();
+        check.record(0, &elected(7)).unwrap();
+        check.record(0, &RaftEvent::Follower { group: 1, term: 4, leader: 2 }).unwrap();
+        check.record(0, &appended(5, 5)).unwrap();
         let snapshot =
             RaftEvent::SnapshotInstalled { group: 1, index: 9, term: 4, chain: 0, state_hash: 0 };
-        check.note(0, &snapshot).unwrap();
-        check.note(0, &leads(9)).unwrap();
-        check.note(0, &snapshot).expect("a lagging state machine may install the snapshot now");
-        check.note(0, &leads(8)).unwrap();
+        check.record(0, &snapshot).unwrap();
+        check.record(0, &elected(9)).unwrap();
+        check.record(0, &snapshot).expect("a lagging state machine may install the snapshot now");
+        check.record(0, &elected(8)).unwrap();
         assert!(
-            check.note(0, &snapshot).unwrap_err().text.contains("installed a snapshot at index 9")
+            check
+                .record(0, &snapshot)
+                .unwrap_err()
+                .text
+                .contains("installed a snapshot at index 9")
         );
     }
 }

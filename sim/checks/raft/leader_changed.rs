@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::sometimes;
-use crate::raft::counter::seen;
+use crate::common::entry::sometimes;
+use crate::raft::counter::count_events;
 
-pub const WORD: CheckWord = sometimes("another node became the leader", |a| seen(a, sees()));
+pub const WORD: CheckDefinition =
+    sometimes("another node became the leader", |a| count_events(a, matcher()));
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
+fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
     let mut leaders = BTreeMap::new();
     move |fact| {
         let Some(RaftEvent::Leader { group, .. }) = fact.get() else { return false };
@@ -30,11 +31,11 @@ mod tests {
 
     #[test]
     fn only_a_different_node_counts_as_change() {
-        let leads =
+        let elected =
             |group| RaftEvent::Leader { group, term: 1, last_index: 0, last_term: 0, chain: 0 };
-        let one = leads(0);
-        let other = leads(1);
-        assert_eq!(count(sees(), &[(1, &one), (1, &one), (2, &other)]), 0);
-        assert_eq!(count(sees(), &[(1, &one), (2, &other), (2, &one)]), 1);
+        let one = elected(0);
+        let other = elected(1);
+        assert_eq!(count(matcher(), &[(1, &one), (1, &one), (2, &other)]), 0);
+        assert_eq!(count(matcher(), &[(1, &one), (2, &other), (2, &one)]), 1);
     }
 }

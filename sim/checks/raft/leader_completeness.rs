@@ -11,21 +11,21 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a new leader's log contains every entry that was committed in earlier terms",
-    plain::<LeaderCompleteness>,
+    without_argument::<LeaderCompleteness>,
 );
 
 /// A log entry's index, term and chain hash.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct LogPosition {
     index: u64,
     term: u64,
     chain: u64,
@@ -36,12 +36,12 @@ struct Group {
     /// Each node's current term.
     terms: BTreeMap<usize, u64>,
     /// The highest commit that was learned in each term.
-    commits: BTreeMap<u64, Mark>,
+    commits: BTreeMap<u64, LogPosition>,
     /// For each committed index, the earliest term in which it was known to be committed, and its
     /// chain hash.
     chains: Window<(u64, u64)>,
     /// For each term, its leader and the end of the leader's log when it was elected.
-    leaders: BTreeMap<u64, (usize, Mark)>,
+    leaders: BTreeMap<u64, (usize, LogPosition)>,
 }
 
 /// The commits and leaders of each group.
@@ -50,23 +50,29 @@ struct LeaderCompleteness {
     groups: BTreeMap<u32, Group>,
 }
 
-fn lacks(group: u32, (host, term): (usize, u64), what: &str, index: u64) -> Finding {
-    let leader = node(host);
+fn missing_entry(group: u32, (host, term): (usize, u64), problem: &str, index: u64) -> Finding {
+    let leader = node_name(host);
     let group = of_group(group);
-    let text =
-        format!("{leader}, the leader of term {term}{group}, {what} the committed entry {index}");
+    let text = format!(
+        "{leader}, the leader of term {term}{group}, {problem} the committed entry {index}"
+    );
     Finding::at(host, text)
 }
 
 /// Checks that a leader whose log ends at `log` can contain `commit`, an entry committed in an
 /// earlier term.
-fn judge(group: u32, leader: (usize, u64), log: Mark, commit: Mark) -> Result<(), Finding> {
+fn verify(
+    group: u32,
+    leader: (usize, u64),
+    log: LogPosition,
+    commit: LogPosition,
+) -> Result<(), Finding> {
     if log.index < commit.index {
         let what = format!("has last index {} and lacks", log.index);
-        return Err(lacks(group, leader, &what, commit.index));
+        return Err(missing_entry(group, leader, &what, commit.index));
     }
     if log.term < commit.term || (log.index == commit.index && log.chain != commit.chain) {
-        return Err(lacks(group, leader, "has an entry that differs from", commit.index));
+        return Err(missing_entry(group, leader, "has an entry that differs from", commit.index));
     }
     Ok(())
 }
@@ -76,7 +82,7 @@ impl LeaderCompleteness {
         self.groups.entry(group).or_default()
     }
 
-    fn committed(&mut self, group: u32, host: usize, commit: Mark) -> Result<(), Finding> {
+    fn on_commit(&mut self, group: u32, host: usize, commit: LogPosition) -> Result<(), Finding> {
         let state = self.group(group);
         let learned = state.terms.get(&host).copied().unwrap_or(u64::MAX);
         if let Some(slot) = state.chains.slot(commit.index) {
@@ -91,10 +97,15 @@ impl LeaderCompleteness {
         state
             .leaders
             .range(after..)
-            .try_for_each(|(term, (leader, log))| judge(group, (*leader, *term), *log, commit))
+            .try_for_each(|(term, (leader, log))| verify(group, (*leader, *term), *log, commit))
     }
 
-    fn elected(&mut self, group: u32, leader: (usize, u64), log: Mark) -> Result<(), Finding> {
+    fn on_elected(
+        &mut self,
+        group: u32,
+        leader: (usize, u64),
+        log: LogPosition,
+    ) -> Result<(), Finding> {
         let (host, term) = leader;
         let state = self.group(group);
         state.terms.insert(host, term);
@@ -103,11 +114,11 @@ impl LeaderCompleteness {
             && *learned < term
             && *chain != log.chain
         {
-            return Err(lacks(group, leader, "has an entry that differs from", log.index));
+            return Err(missing_entry(group, leader, "has an entry that differs from", log.index));
         }
         let commits = state.commits.range(..term).map(|(_, mark)| *mark);
         match commits.max_by_key(|mark| mark.index) {
-            Some(newest) => judge(group, leader, log, newest),
+            Some(newest) => verify(group, leader, log, newest),
             None => Ok(()),
         }
     }
@@ -125,12 +136,12 @@ impl Check for LeaderCompleteness {
                 Ok(())
             }
             Some(RaftEvent::Leader { group, term, last_index, last_term, chain }) => {
-                let log = Mark { index: *last_index, term: *last_term, chain: *chain };
-                self.elected(*group, (fact.host, *term), log)
+                let log = LogPosition { index: *last_index, term: *last_term, chain: *chain };
+                self.on_elected(*group, (fact.host, *term), log)
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {
-                let commit = Mark { index: *index, term: *term, chain: *chain };
-                self.committed(*group, fact.host, commit)
+                let commit = LogPosition { index: *index, term: *term, chain: *chain };
+                self.on_commit(*group, fact.host, commit)
             }
             _ => Ok(()),
         }
@@ -141,49 +152,49 @@ impl Check for LeaderCompleteness {
 mod tests {
     use super::*;
 
-    fn mark(index: u64, term: u64, chain: u64) -> Mark {
-        Mark { index, term, chain }
+    fn position(index: u64, term: u64, chain: u64) -> LogPosition {
+        LogPosition { index, term, chain }
     }
 
     /// Returns a check in which n1 was leader of term 2 and committed index 10.
     fn after_term_two() -> LeaderCompleteness {
         let mut check = LeaderCompleteness::default();
-        check.elected(0, (0, 2), mark(4, 1, 40)).unwrap();
-        check.committed(0, 0, mark(10, 2, 100)).unwrap();
+        check.on_elected(0, (0, 2), position(4, 1, 40)).unwrap();
+        check.on_commit(0, 0, position(10, 2, 100)).unwrap();
         check
     }
 
     #[test]
     fn leader_with_all_commits_passes() {
         let mut check = after_term_two();
-        check.elected(0, (1, 3), mark(10, 2, 100)).unwrap();
-        check.elected(0, (2, 4), mark(12, 3, 120)).unwrap();
-        check.elected(1, (2, 4), mark(0, 0, 0)).unwrap();
+        check.on_elected(0, (1, 3), position(10, 2, 100)).unwrap();
+        check.on_elected(0, (2, 4), position(12, 3, 120)).unwrap();
+        check.on_elected(1, (2, 4), position(0, 0, 0)).unwrap();
     }
 
     #[test]
     fn shorter_older_or_different_log_fails() {
-        let finding = after_term_two().elected(0, (1, 3), mark(9, 2, 90)).unwrap_err();
+        let finding = after_term_two().on_elected(0, (1, 3), position(9, 2, 90)).unwrap_err();
         let text = "n2, the leader of term 3, has last index 9 and lacks the committed entry 10";
         assert_eq!(finding.text, text);
-        assert!(after_term_two().elected(0, (1, 3), mark(15, 1, 150)).is_err());
-        assert!(after_term_two().elected(0, (1, 3), mark(10, 2, 101)).is_err());
+        assert!(after_term_two().on_elected(0, (1, 3), position(15, 1, 150)).is_err());
+        assert!(after_term_two().on_elected(0, (1, 3), position(10, 2, 101)).is_err());
     }
 
     #[test]
     fn winner_of_old_term_is_not_blamed_for_later_commits() {
         let mut check = LeaderCompleteness::default();
-        check.elected(0, (0, 5), mark(4, 1, 40)).unwrap();
-        check.committed(0, 0, mark(10, 5, 100)).unwrap();
-        check.elected(0, (1, 4), mark(4, 1, 40)).unwrap();
+        check.on_elected(0, (0, 5), position(4, 1, 40)).unwrap();
+        check.on_commit(0, 0, position(10, 5, 100)).unwrap();
+        check.on_elected(0, (1, 4), position(4, 1, 40)).unwrap();
     }
 
     #[test]
     fn commit_learned_late_is_checked_against_later_leaders() {
         let mut check = LeaderCompleteness::default();
-        check.elected(0, (0, 2), mark(4, 1, 40)).unwrap();
-        check.elected(0, (1, 3), mark(4, 1, 40)).unwrap();
-        let finding = check.committed(0, 0, mark(10, 2, 100)).unwrap_err();
+        check.on_elected(0, (0, 2), position(4, 1, 40)).unwrap();
+        check.on_elected(0, (1, 3), position(4, 1, 40)).unwrap();
+        let finding = check.on_commit(0, 0, position(10, 2, 100)).unwrap_err();
         assert_eq!(finding.hosts, [1]);
     }
 }

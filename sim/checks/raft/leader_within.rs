@@ -11,15 +11,15 @@ use std::time::Duration;
 use host::unit::{millis, nanos, parse_duration, show};
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::check::{Check, Fact, Finding, LivenessStatus, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::enters;
-use crate::common::word::eventually;
+use crate::common::entry::eventually;
+use crate::common::phase::starts_phase;
 use crate::raft::elections::{Group, Leadership};
 
-pub const WORD: CheckWord = eventually(
+pub const WORD: CheckDefinition = eventually(
     "after all faults are healed, there is a leader within the time in parentheses",
     make,
 );
@@ -36,25 +36,25 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 /// Tracks the time from the heal until there is a leader.
 struct Wait {
     within: Time,
-    healed: Option<Time>,
-    came: Option<Time>,
+    healed_at: Option<Time>,
+    leader_at: Option<Time>,
 }
 
 impl Wait {
     fn new(within: Duration) -> Wait {
-        Wait { within: nanos(within), healed: None, came: None }
+        Wait { within: nanos(within), healed_at: None, leader_at: None }
     }
 
-    fn now(&mut self, at: Time, led: bool) {
-        if self.healed.is_some() && led {
-            self.came.get_or_insert(at);
+    fn update(&mut self, at: Time, has_leader: bool) {
+        if self.healed_at.is_some() && has_leader {
+            self.leader_at.get_or_insert(at);
         }
     }
 
     /// Returns a hint to raise `settle` if the wait ends at `now`, before the deadline. Otherwise
     /// returns an empty string.
-    fn cut_short(&self, now: Time) -> String {
-        if self.healed.is_none_or(|healed| now - healed >= self.within) {
+    fn settle_hint(&self, now: Time) -> String {
+        if self.healed_at.is_none_or(|healed| now - healed >= self.within) {
             return String::new();
         }
         let within = show(Duration::from_nanos(self.within));
@@ -62,8 +62,8 @@ impl Wait {
     }
 
     /// Returns the violation text if a leader was elected after the deadline.
-    fn late(&self) -> Option<String> {
-        let took = self.came?.saturating_sub(self.healed?);
+    fn late_message(&self) -> Option<String> {
+        let took = self.leader_at?.saturating_sub(self.healed_at?);
         let within = show(Duration::from_nanos(self.within));
         (took > self.within)
             .then(|| format!("no leader within {within}; the election took {} ms", millis(took)))
@@ -84,9 +84,9 @@ fn describe(group: Option<&Group>, host: usize) -> String {
 }
 
 impl LeaderWithin {
-    fn awaited(&self, view: &View<'_>) -> String {
+    fn no_leader_message(&self, view: &View<'_>) -> String {
         let group = self.leadership.groups.values().next();
-        let one = |host: usize| {
+        let describe_node = |host: usize| {
             let what = if !view.live(host) {
                 "down".to_string()
             } else if view.paused(host) {
@@ -96,8 +96,8 @@ impl LeaderWithin {
             };
             format!("{} {what}", view.name(host))
         };
-        let nodes: Vec<String> = (0..view.nodes()).map(one).collect();
-        format!("no leader; {}{}", nodes.join(", "), self.wait.cut_short(view.now()))
+        let nodes: Vec<String> = (0..view.nodes()).map(describe_node).collect();
+        format!("no leader; {}{}", nodes.join(", "), self.wait.settle_hint(view.now()))
     }
 }
 
@@ -105,27 +105,27 @@ impl Check for LeaderWithin {
     hears!(KernelEvent, RaftEvent; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if enters(fact, "heal") {
-            self.wait.healed = Some(fact.at);
+        if starts_phase(fact, "heal") {
+            self.wait.healed_at = Some(fact.at);
         }
-        let matters = self.leadership.note(fact).is_some();
-        if matters && self.wait.healed.is_some() && self.wait.came.is_none() {
-            self.wait.now(fact.at, self.leadership.is_led(view));
+        let matters = self.leadership.record(fact).is_some();
+        if matters && self.wait.healed_at.is_some() && self.wait.leader_at.is_none() {
+            self.wait.update(fact.at, self.leadership.has_leaders(view));
         }
         Ok(())
     }
 
-    fn standing(&self, view: &View<'_>) -> Standing {
-        match self.wait.late() {
-            Some(late) => Standing::Awaits(late),
-            None if self.leadership.is_led(view) => Standing::Holds,
-            None => Standing::Awaits(self.awaited(view)),
+    fn standing(&self, view: &View<'_>) -> LivenessStatus {
+        match self.wait.late_message() {
+            Some(late) => LivenessStatus::Awaits(late),
+            None if self.leadership.has_leaders(view) => LivenessStatus::Holds,
+            None => LivenessStatus::Awaits(self.no_leader_message(view)),
         }
     }
 
     /// The cluster has recovered even if its leader was elected too late.
     fn is_back(&self, view: &View<'_>) -> Option<bool> {
-        Some(self.leadership.is_led(view))
+        Some(self.leadership.has_leaders(view))
     }
 }
 
@@ -144,21 +144,24 @@ mod tests {
     #[test]
     fn leader_elected_in_time_passes() {
         let mut wait = Wait::new(Duration::from_nanos(100));
-        wait.now(5, true);
-        assert_eq!(wait.came, None, "a leader before the heal is ignored");
-        wait.healed = Some(1000);
-        wait.now(1050, false);
-        wait.now(1100, true);
-        wait.now(5000, true);
-        assert_eq!((wait.came, wait.late()), (Some(1100), None));
+        wait.update(5, true);
+        assert_eq!(wait.leader_at, None, "a leader before the heal is ignored");
+        wait.healed_at = Some(1000);
+        wait.update(1050, false);
+        wait.update(1100, true);
+        wait.update(5000, true);
+        assert_eq!((wait.leader_at, wait.late_message()), (Some(1100), None));
     }
 
     #[test]
     fn leader_elected_too_late_fails() {
         let mut wait = Wait::new(Duration::from_millis(1));
-        wait.healed = Some(0);
-        wait.now(7_200_000, true);
-        assert_eq!(wait.late().expect("late"), "no leader within 1ms; the election took 7.200 ms");
+        wait.healed_at = Some(0);
+        wait.update(7_200_000, true);
+        assert_eq!(
+            wait.late_message().expect("late"),
+            "no leader within 1ms; the election took 7.200 ms"
+        );
     }
 
     #[test]
@@ -168,8 +171,8 @@ mod tests {
 
     #[test]
     fn wait_that_ends_before_deadline_suggests_raising_settle() {
-        let wait = Wait { healed: Some(1000), ..Wait::new(Duration::from_nanos(100)) };
-        assert!(wait.cut_short(1099).contains("`settle`"));
-        assert_eq!(wait.cut_short(1100), "");
+        let wait = Wait { healed_at: Some(1000), ..Wait::new(Duration::from_nanos(100)) };
+        assert!(wait.settle_hint(1099).contains("`settle`"));
+        assert_eq!(wait.settle_hint(1100), "");
     }
 }

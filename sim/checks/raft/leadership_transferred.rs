@@ -8,27 +8,27 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::sometimes;
-use crate::raft::counter::seen;
+use crate::common::entry::sometimes;
+use crate::raft::counter::count_events;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("a leader transferred leadership, and the target became the next leader", |a| {
-        seen(a, sees())
+        count_events(a, matcher())
     });
 
-fn sees() -> impl FnMut(&Fact<'_>) -> bool {
+fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
     // The term and target of each group's pending transfer.
-    let mut handed = BTreeMap::new();
+    let mut transfers = BTreeMap::new();
     move |fact| match fact.get() {
         Some(RaftEvent::TransferStarted { group, term, to }) => {
-            handed.insert(*group, (*term, *to));
+            transfers.insert(*group, (*term, *to));
             false
         }
         Some(RaftEvent::Leader { group, term, .. }) => {
-            let handed = handed.remove(group);
-            handed.is_some_and(|(before, to)| *term > before && to == fact.host as u64 + 1)
+            let transfers = transfers.remove(group);
+            transfers.is_some_and(|(before, to)| *term > before && to == fact.host as u64 + 1)
         }
         _ => false,
     }
@@ -41,15 +41,18 @@ mod tests {
 
     #[test]
     fn target_must_become_next_leader() {
-        let hands = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
-        let leads =
+        let transfer = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
+        let elected =
             |term| RaftEvent::Leader { group: 1, term, last_index: 0, last_term: 0, chain: 0 };
         assert_eq!(
-            count(sees(), &[(0, &hands), (1, &leads(4)), (2, &leads(5)), (1, &leads(6))]),
+            count(
+                matcher(),
+                &[(0, &transfer), (1, &elected(4)), (2, &elected(5)), (1, &elected(6))]
+            ),
             1
         );
-        assert_eq!(count(sees(), &[(0, &hands), (2, &leads(4)), (1, &leads(5))]), 0);
-        assert_eq!(count(sees(), &[(0, &hands), (0, &leads(3))]), 0);
-        assert_eq!(count(sees(), &[(1, &leads(4))]), 0);
+        assert_eq!(count(matcher(), &[(0, &transfer), (2, &elected(4)), (1, &elected(5))]), 0);
+        assert_eq!(count(matcher(), &[(0, &transfer), (0, &elected(3))]), 0);
+        assert_eq!(count(matcher(), &[(1, &elected(4))]), 0);
     }
 }

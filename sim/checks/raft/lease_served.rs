@@ -6,14 +6,15 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::sometimes;
-use crate::raft::counter::seen;
+use crate::common::entry::sometimes;
+use crate::raft::counter::count_events;
 
-pub const WORD: CheckWord = sometimes("a leader served reads under its lease", |a| seen(a, sees));
+pub const WORD: CheckDefinition =
+    sometimes("a leader served reads under its lease", |a| count_events(a, is_match));
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_match(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::LeaseRead { reads: 1.., .. }))
 }
 
@@ -26,7 +27,7 @@ mod tests {
     fn lease_reads_count_but_grants_do_not() {
         let held = RaftEvent::LeaseHeld { group: 1, term: 4, until_ns: 9 };
         let read = |reads| RaftEvent::LeaseRead { group: 1, term: 4, index: 7, reads };
-        assert_eq!(count(sees, &[(0, &held), (0, &read(0))]), 0);
-        assert_eq!(count(sees, &[(0, &held), (0, &read(3)), (1, &read(1))]), 2);
+        assert_eq!(count(is_match, &[(0, &held), (0, &read(0))]), 0);
+        assert_eq!(count(is_match, &[(0, &held), (0, &read(3)), (1, &read(1))]), 2);
     }
 }

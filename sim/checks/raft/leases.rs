@@ -13,19 +13,19 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::enters;
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
+use crate::common::phase::starts_phase;
 use crate::raft::elections::Gaps;
 use crate::raft::group::PARTITIONS;
-use crate::raft::lease_exclusive::{Lease, Leases, true_end};
+use crate::raft::lease_exclusive::{Lease, Leases, true_expiry};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
      time without a valid lease, from the first lease to the end of the load phase), lease_reads \
      (reads served under a lease)",
-    plain::<LeaseGaps>,
+    without_argument::<LeaseGaps>,
 );
 
 /// The gaps of each group, starting from its first lease.
@@ -35,37 +35,41 @@ struct LeaseGaps {
     gaps: BTreeMap<u32, Gaps>,
     reads: u64,
     /// The longest and total gap, fixed at the end of the load phase.
-    closed: Option<(Time, Time)>,
+    final_totals: Option<(Time, Time)>,
 }
 
 impl LeaseGaps {
     /// Returns the latest expiry among a group's leases, if it has any.
-    fn ends(leases: &Leases, group: u32, end: impl Fn(usize, &Lease) -> Time) -> Option<Time> {
-        leases.of(group).map(|(host, lease)| end(host, lease)).max()
+    fn last_expiry(
+        leases: &Leases,
+        group: u32,
+        end: impl Fn(usize, &Lease) -> Time,
+    ) -> Option<Time> {
+        leases.in_group(group).map(|(host, lease)| end(host, lease)).max()
     }
 
     /// Advances to `now`, and opens a gap in each group whose leases have all expired.
-    fn passes(&mut self, now: Time, end: impl Fn(usize, &Lease) -> Time) {
+    fn advance(&mut self, now: Time, end: impl Fn(usize, &Lease) -> Time) {
         for (group, gaps) in self.gaps.iter_mut().filter(|(_, gaps)| !gaps.is_open()) {
-            let last = Self::ends(&self.leases, *group, &end).unwrap_or(now);
+            let last = Self::last_expiry(&self.leases, *group, &end).unwrap_or(now);
             if last <= now {
-                gaps.now(last, false);
+                gaps.update(last, false);
             }
         }
     }
 
     /// Processes an event that may grant or end a lease.
-    fn changes(&mut self, now: Time, fact: &Fact<'_>, end: impl Fn(usize, &Lease) -> Time) {
+    fn record(&mut self, now: Time, fact: &Fact<'_>, end: impl Fn(usize, &Lease) -> Time) {
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = self.leases.note(fact).filter(|group| *group < PARTITIONS) else {
+        let Some(group) = self.leases.record(fact).filter(|group| *group < PARTITIONS) else {
             return;
         };
-        let held = Self::ends(&self.leases, group, end).is_some_and(|last| last > now);
+        let held = Self::last_expiry(&self.leases, group, end).is_some_and(|last| last > now);
         if held {
             self.gaps.entry(group).or_default();
         }
         if let Some(gaps) = self.gaps.get_mut(&group) {
-            gaps.now(now, held);
+            gaps.update(now, held);
         }
     }
 
@@ -75,16 +79,16 @@ impl LeaseGaps {
         of_groups.fold((0, 0), |(max, sum), (total, longest)| (max.max(longest), sum + total))
     }
 
-    fn all(&self, now: Time) -> Vec<Measure> {
+    fn metrics(&self, now: Time) -> Vec<Measure> {
         if self.gaps.is_empty() {
             return Vec::new();
         }
-        let (longest, total) = self.closed.unwrap_or_else(|| self.until(now));
-        let one = |name, value, unit| Measure { name, value, unit };
+        let (longest, total) = self.final_totals.unwrap_or_else(|| self.until(now));
+        let metric = |name, value, unit| Measure { name, value, unit };
         vec![
-            one("lease_gap_max", longest, Unit::Time),
-            one("lease_gap_total", total, Unit::Time),
-            one("lease_reads", self.reads, Unit::Count),
+            metric("lease_gap_max", longest, Unit::Time),
+            metric("lease_gap_total", total, Unit::Time),
+            metric("lease_reads", self.reads, Unit::Count),
         ]
     }
 }
@@ -94,20 +98,20 @@ impl Check for LeaseGaps {
         if let Some(RaftEvent::LeaseRead { reads, .. }) = fact.get() {
             self.reads += *reads;
         }
-        if self.closed.is_some() {
+        if self.final_totals.is_some() {
             return Ok(());
         }
-        let end = |host, lease: &Lease| true_end(view, host, lease);
-        self.passes(fact.at, end);
-        self.changes(fact.at, fact, end);
-        if enters(fact, "heal") {
-            self.closed = Some(self.until(fact.at));
+        let end = |host, lease: &Lease| true_expiry(view, host, lease);
+        self.advance(fact.at, end);
+        self.record(fact.at, fact, end);
+        if starts_phase(fact, "heal") {
+            self.final_totals = Some(self.until(fact.at));
         }
         Ok(())
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        self.all(view.now())
+        self.metrics(view.now())
     }
 }
 
@@ -122,8 +126,8 @@ mod tests {
         let mut check = LeaseGaps::default();
         for (at, host, event) in facts {
             let end = |_: usize, lease: &Lease| lease.until_ns;
-            check.passes(*at, end);
-            check.changes(*at, &Fact { at: *at, host: *host, boot: 1, event }, end);
+            check.advance(*at, end);
+            check.record(*at, &Fact { at: *at, host: *host, boot: 1, event }, end);
         }
         check
     }
@@ -142,7 +146,7 @@ mod tests {
             (140, 1, held(3, 200)),
         ]);
         assert_eq!(check.until(190), (30, 30 + 10));
-        let values: Vec<u64> = check.all(190).iter().map(|m| m.value).collect();
+        let values: Vec<u64> = check.metrics(190).iter().map(|m| m.value).collect();
         assert_eq!(values, [30, 40, 0]);
     }
 
@@ -150,21 +154,21 @@ mod tests {
     fn lease_ends_with_its_process() {
         let mut check = run(&[(10, 0, held(1, 500))]);
         let event = KernelEvent::Crashed { tasks: 1 };
-        check.leases.note(&Fact { at: 60, host: 0, boot: 1, event: &event });
-        check.passes(60, |_, lease| lease.until_ns);
+        check.leases.record(&Fact { at: 60, host: 0, boot: 1, event: &event });
+        check.advance(60, |_, lease| lease.until_ns);
         assert_eq!(check.until(100), (40, 40));
     }
 
     #[test]
     fn no_gap_or_metric_before_first_lease() {
         let check = run(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
-        assert!(check.all(99).is_empty());
+        assert!(check.metrics(99).is_empty());
         assert_eq!(run(&[(50, 0, held(1, 90))]).until(80), (0, 0));
     }
 
     #[test]
     fn description_lists_every_metric() {
         let check = run(&[(50, 0, held(1, 90))]);
-        assert!(check.all(60).iter().all(|m| WORD.about.contains(m.name)));
+        assert!(check.metrics(60).iter().all(|m| WORD.about.contains(m.name)));
     }
 }

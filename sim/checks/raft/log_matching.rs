@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "if two logs contain an entry with the same index and term, they are identical up to that \
      entry",
-    plain::<LogMatching>,
+    without_argument::<LogMatching>,
 );
 
 /// The number of most recent log positions that a `Window` keeps.
-const SPAN: usize = 16_384;
+const WINDOW_SIZE: usize = 16_384;
 
 /// A sliding window with one optional value for each of the newest `WINDOW_SIZE` log indexes.
 pub(crate) struct Window<T> {
@@ -42,19 +42,19 @@ impl<T> Window<T> {
     /// too old.
     pub(crate) fn slot(&mut self, index: u64) -> Option<&mut Option<T>> {
         let end = self.first + self.slots.len() as u64;
-        if self.slots.is_empty() || index >= end + SPAN as u64 {
+        if self.slots.is_empty() || index >= end + WINDOW_SIZE as u64 {
             self.slots.clear();
             self.first = index;
         }
         while index < self.first {
-            if self.slots.len() == SPAN {
+            if self.slots.len() == WINDOW_SIZE {
                 return None;
             }
             self.slots.push_front(None);
             self.first -= 1;
         }
         while index - self.first >= self.slots.len() as u64 {
-            if self.slots.len() == SPAN {
+            if self.slots.len() == WINDOW_SIZE {
                 self.slots.pop_front();
                 self.first += 1;
             }
@@ -72,7 +72,7 @@ impl<T> Window<T> {
 
 /// The term and chain hash that a host reported for a log index.
 #[derive(Clone, Copy)]
-struct Mark {
+struct ReportedEntry {
     term: u64,
     chain: u64,
     host: usize,
@@ -82,32 +82,32 @@ struct Mark {
 /// one.
 #[derive(Default)]
 struct LogMatching {
-    groups: BTreeMap<u32, Window<(Mark, Vec<Mark>)>>,
+    groups: BTreeMap<u32, Window<(ReportedEntry, Vec<ReportedEntry>)>>,
 }
 
 impl LogMatching {
-    fn holds(&mut self, group: u32, index: u64, mark: Mark) -> Result<(), Finding> {
+    fn check_entry(&mut self, group: u32, index: u64, entry: ReportedEntry) -> Result<(), Finding> {
         let Some(slot) = self.groups.entry(group).or_default().slot(index) else { return Ok(()) };
         let Some((first, others)) = slot else {
-            *slot = Some((mark, Vec::new()));
+            *slot = Some((entry, Vec::new()));
             return Ok(());
         };
-        let known = std::iter::once(&*first).chain(&*others).find(|m| m.term == mark.term);
+        let known = std::iter::once(&*first).chain(&*others).find(|m| m.term == entry.term);
         match known {
-            Some(known) if known.chain == mark.chain => Ok(()),
+            Some(known) if known.chain == entry.chain => Ok(()),
             Some(known) => {
-                let a = node(known.host);
-                let b = node(mark.host);
-                let term = mark.term;
+                let a = node_name(known.host);
+                let b = node_name(entry.host);
+                let term = entry.term;
                 let group = of_group(group);
                 let text = format!(
                     "the logs of {a} and {b} differ up to index {index}, although both \
                          entries have term {term}{group}"
                 );
-                Err(Finding { hosts: vec![known.host, mark.host], text })
+                Err(Finding { hosts: vec![known.host, entry.host], text })
             }
             None => {
-                others.push(mark);
+                others.push(entry);
                 Ok(())
             }
         }
@@ -131,7 +131,11 @@ impl Check for LogMatching {
             }
             _ => return Ok(()),
         };
-        self.holds(*group, *index, Mark { term: *term, chain: *chain, host: fact.host })
+        self.check_entry(
+            *group,
+            *index,
+            ReportedEntry { term: *term, chain: *chain, host: fact.host },
+        )
     }
 }
 
@@ -139,26 +143,26 @@ impl Check for LogMatching {
 mod tests {
     use super::*;
 
-    fn mark(term: u64, chain: u64, host: usize) -> Mark {
-        Mark { term, chain, host }
+    fn entry(term: u64, chain: u64, host: usize) -> ReportedEntry {
+        ReportedEntry { term, chain, host }
     }
 
     #[test]
     fn entries_of_different_terms_may_share_an_index() {
         let mut check = LogMatching::default();
-        check.holds(0, 7, mark(2, 100, 0)).unwrap();
-        check.holds(0, 7, mark(3, 200, 1)).unwrap();
-        check.holds(0, 7, mark(2, 100, 2)).unwrap();
-        check.holds(1, 7, mark(2, 999, 2)).unwrap();
-        check.holds(0, 7, mark(3, 200, 0)).unwrap();
+        check.check_entry(0, 7, entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, entry(3, 200, 1)).unwrap();
+        check.check_entry(0, 7, entry(2, 100, 2)).unwrap();
+        check.check_entry(1, 7, entry(2, 999, 2)).unwrap();
+        check.check_entry(0, 7, entry(3, 200, 0)).unwrap();
     }
 
     #[test]
     fn same_index_and_term_with_different_prefix_fails() {
         let mut check = LogMatching::default();
-        check.holds(0, 7, mark(2, 100, 0)).unwrap();
-        check.holds(0, 7, mark(3, 200, 1)).unwrap();
-        let finding = check.holds(0, 7, mark(3, 201, 2)).unwrap_err();
+        check.check_entry(0, 7, entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, entry(3, 200, 1)).unwrap();
+        let finding = check.check_entry(0, 7, entry(3, 201, 2)).unwrap_err();
         assert_eq!(
             finding.text,
             "the logs of n2 and n3 differ up to index 7, although both entries have term 3"
@@ -168,13 +172,13 @@ mod tests {
     #[test]
     fn window_slides_and_drops_old_indexes() {
         let mut window = Window::default();
-        for index in [5, 3, 4, 10, SPAN as u64 + 4] {
+        for index in [5, 3, 4, 10, WINDOW_SIZE as u64 + 4] {
             *window.slot(index).expect("the index is in the window") = Some(index);
         }
         assert_eq!(window.get(5), Some(&5));
         assert_eq!(window.get(4), None, "slid out");
         assert!(window.slot(3).is_none());
-        *window.slot(10 * SPAN as u64).expect("far ahead") = Some(1);
+        *window.slot(10 * WINDOW_SIZE as u64).expect("far ahead") = Some(1);
         assert_eq!((window.get(10), window.slots.len()), (None, 1));
     }
 }

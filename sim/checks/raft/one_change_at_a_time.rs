@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "no membership change is appended to a log while an earlier one in it is uncommitted",
-    plain::<OneChange>,
+    without_argument::<OneChange>,
 );
 
 #[derive(Default)]
@@ -41,13 +41,13 @@ impl OneChange {
     }
 
     /// Forgets the host's changes from index `first` on, which were overwritten.
-    fn overwrites(&mut self, id: u32, host: usize, first: u64) {
+    fn truncate(&mut self, id: u32, host: usize, first: u64) {
         if let Some(changes) = self.group(id).changes.get_mut(&host) {
             changes.retain(|index| *index < first);
         }
     }
 
-    fn appends(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
+    fn on_change(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
         let group = self.group(id);
         let changes = group.changes.entry(host).or_default();
         let before = changes.last().copied();
@@ -58,7 +58,7 @@ impl OneChange {
         let text = format!(
             "{} appended a change of members{} at {index} while the one at {pending} was not \
              committed",
-            node(host),
+            node_name(host),
             of_group(id)
         );
         Err(Finding::at(host, text))
@@ -71,10 +71,10 @@ impl Check for OneChange {
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::ConfigAppended { group, index, .. }) => {
-                self.appends(*group, fact.host, *index)
+                self.on_change(*group, fact.host, *index)
             }
             Some(RaftEvent::Appended { group, first, .. }) => {
-                self.overwrites(*group, fact.host, *first);
+                self.truncate(*group, fact.host, *first);
                 Ok(())
             }
             Some(RaftEvent::Committed { group, index, .. }) => {
@@ -94,20 +94,20 @@ mod tests {
     #[test]
     fn next_change_may_follow_a_committed_one() {
         let mut check = OneChange::default();
-        check.appends(1, 0, 10).unwrap();
+        check.on_change(1, 0, 10).unwrap();
         check.group(1).committed = 10;
-        check.appends(1, 0, 11).unwrap();
-        check.appends(1, 2, 10).unwrap();
-        check.appends(1, 2, 11).unwrap();
-        check.appends(2, 0, 12).unwrap();
+        check.on_change(1, 0, 11).unwrap();
+        check.on_change(1, 2, 10).unwrap();
+        check.on_change(1, 2, 11).unwrap();
+        check.on_change(2, 0, 12).unwrap();
     }
 
     #[test]
     fn second_change_while_first_is_uncommitted_fails() {
         let mut check = OneChange::default();
         check.group(1).committed = 9;
-        check.appends(1, 3, 10).unwrap();
-        let finding = check.appends(1, 3, 12).unwrap_err();
+        check.on_change(1, 3, 10).unwrap();
+        let finding = check.on_change(1, 3, 12).unwrap_err();
         let text = "n4 appended a change of members at 12 while the one at 10 was not committed";
         assert_eq!((finding.text.as_str(), finding.hosts), (text, vec![3]));
     }
@@ -115,10 +115,10 @@ mod tests {
     #[test]
     fn overwritten_change_is_not_pending() {
         let mut check = OneChange::default();
-        check.appends(1, 3, 10).unwrap();
-        check.overwrites(1, 3, 10);
-        check.appends(1, 3, 12).unwrap();
-        check.overwrites(1, 3, 13);
-        assert!(check.appends(1, 3, 13).is_err());
+        check.on_change(1, 3, 10).unwrap();
+        check.truncate(1, 3, 10);
+        check.on_change(1, 3, 12).unwrap();
+        check.truncate(1, 3, 13);
+        assert!(check.on_change(1, 3, 13).is_err());
     }
 }

@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::{death, node};
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::{node_name, termination_cause};
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node grants at most one vote per term, even across restarts",
-    plain::<OneVotePerTerm>,
+    without_argument::<OneVotePerTerm>,
 );
 
 struct Vote {
@@ -35,7 +35,7 @@ struct OneVotePerTerm {
 }
 
 impl OneVotePerTerm {
-    fn grants(
+    fn on_vote(
         &mut self,
         (group, term): (u32, u64),
         (host, boot): (usize, u32),
@@ -49,7 +49,7 @@ impl OneVotePerTerm {
         let between = if first.boot == boot { "then,".into() } else { format!("after its {how},") };
         let text = format!(
             "{} voted for n{} and, {between} for n{to} (term {term}{})",
-            node(host),
+            node_name(host),
             first.to,
             of_group(group)
         );
@@ -62,9 +62,9 @@ impl Check for OneVotePerTerm {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::VoteGranted { group, term, to }) = fact.get() {
-            return self.grants((*group, *term), (fact.host, fact.boot), *to);
+            return self.on_vote((*group, *term), (fact.host, fact.boot), *to);
         }
-        if let Some(how) = death(fact) {
+        if let Some(how) = termination_cause(fact) {
             self.deaths.insert(fact.host, how);
         }
         Ok(())
@@ -79,22 +79,22 @@ mod tests {
     fn same_vote_may_be_repeated() {
         let mut check = OneVotePerTerm::default();
         for boot in 1..4 {
-            assert_eq!(check.grants((0, 4), (2, boot), 1), Ok(()));
+            assert_eq!(check.on_vote((0, 4), (2, boot), 1), Ok(()));
         }
-        assert_eq!(check.grants((0, 5), (2, 3), 5), Ok(()));
-        assert_eq!(check.grants((0, 4), (3, 1), 5), Ok(()));
+        assert_eq!(check.on_vote((0, 5), (2, 3), 5), Ok(()));
+        assert_eq!(check.on_vote((0, 4), (3, 1), 5), Ok(()));
     }
 
     #[test]
     fn second_vote_names_the_failure_in_between() {
         let mut check = OneVotePerTerm::default();
-        check.grants((0, 4), (2, 1), 1).unwrap();
+        check.on_vote((0, 4), (2, 1), 1).unwrap();
         check.deaths.insert(2, "power loss");
-        let finding = check.grants((0, 4), (2, 2), 5).unwrap_err();
+        let finding = check.on_vote((0, 4), (2, 2), 5).unwrap_err();
         assert_eq!(finding.text, "n3 voted for n1 and, after its power loss, for n5 (term 4)");
         let mut check = OneVotePerTerm::default();
-        check.grants((0, 4), (2, 1), 1).unwrap();
-        let finding = check.grants((0, 4), (2, 1), 5).unwrap_err();
+        check.on_vote((0, 4), (2, 1), 1).unwrap();
+        let finding = check.on_vote((0, 4), (2, 1), 5).unwrap_err();
         assert_eq!(finding.text, "n3 voted for n1 and, then, for n5 (term 4)");
     }
 }

@@ -22,21 +22,21 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node with a damaged disk either stops or recovers every entry, term and vote that it \
      promised",
-    plain::<RecoverableOrRefuse>,
+    without_argument::<RecoverableOrRefuse>,
 );
 
 /// The state that a node has promised to keep in one group.
 #[derive(Clone, Copy, Debug, Default)]
-struct Promised {
+struct Promises {
     /// The highest log index that the node acknowledged.
     acked: u64,
     /// The highest term in which the node voted or acknowledged entries.
@@ -47,20 +47,20 @@ struct Promised {
 
 /// The last log index, term and vote that a node recovered from its disk.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct RecoveredState {
     last: u64,
     term: u64,
     vote: u64,
 }
 
-impl Promised {
-    fn votes(&mut self, term: u64, to: u64) {
+impl Promises {
+    fn on_vote(&mut self, term: u64, to: u64) {
         if term >= self.term {
             (self.term, self.vote) = (term, Some(to));
         }
     }
 
-    fn acks(&mut self, term: u64, index: u64) {
+    fn on_ack(&mut self, term: u64, index: u64) {
         self.acked = self.acked.max(index);
         if term > self.term {
             (self.term, self.vote) = (term, None);
@@ -68,13 +68,13 @@ impl Promised {
     }
 
     /// Records that the entries from index `first` on were replaced.
-    fn replaces(&mut self, first: u64) {
+    fn on_replace(&mut self, first: u64) {
         self.acked = self.acked.min(first.saturating_sub(1));
     }
 
     /// Describes the first promise that the recovered state breaks, if any.
-    fn missing(&self, found: Found) -> Option<String> {
-        let Found { last, term, vote } = found;
+    fn broken_promise(&self, recovered: RecoveredState) -> Option<String> {
+        let RecoveredState { last, term, vote } = recovered;
         if last < self.acked {
             return Some(format!("its log ends at {last}, but it acknowledged {}", self.acked));
         }
@@ -96,14 +96,19 @@ impl Promised {
 /// The promises of each (group, host).
 #[derive(Default)]
 struct RecoverableOrRefuse {
-    promised: BTreeMap<(u32, usize), Promised>,
+    promised: BTreeMap<(u32, usize), Promises>,
 }
 
 impl RecoverableOrRefuse {
-    fn recovers(&self, group: u32, host: usize, found: Found) -> Result<(), Finding> {
+    fn check_recovery(
+        &self,
+        group: u32,
+        host: usize,
+        recovered: RecoveredState,
+    ) -> Result<(), Finding> {
         let promised = self.promised.get(&(group, host)).copied().unwrap_or_default();
-        let Some(missing) = promised.missing(found) else { return Ok(()) };
-        let name = node(host);
+        let Some(missing) = promised.broken_promise(recovered) else { return Ok(()) };
+        let name = node_name(host);
         let group = of_group(group);
         let text =
             format!("{name}{group} started from a damaged disk as if it were intact: {missing}");
@@ -119,19 +124,19 @@ impl Check for RecoverableOrRefuse {
         let key = (event.group(), fact.host);
         match event {
             RaftEvent::VoteGranted { term, to, .. } => {
-                self.promised.entry(key).or_default().votes(*term, *to);
+                self.promised.entry(key).or_default().on_vote(*term, *to);
             }
             RaftEvent::AppendAcked { term, index, .. } => {
-                self.promised.entry(key).or_default().acks(*term, *index);
+                self.promised.entry(key).or_default().on_ack(*term, *index);
             }
             RaftEvent::Appended { first, .. } => {
-                self.promised.entry(key).or_default().replaces(*first);
+                self.promised.entry(key).or_default().on_replace(*first);
             }
             RaftEvent::Recovered { term, vote, last, .. }
                 if view.damaged(fact.host) && !view.forgot(fact.host) =>
             {
-                let found = Found { last: *last, term: *term, vote: *vote };
-                return self.recovers(key.0, key.1, found);
+                let recovered = RecoveredState { last: *last, term: *term, vote: *vote };
+                return self.check_recovery(key.0, key.1, recovered);
             }
             _ => {}
         }
@@ -146,39 +151,44 @@ mod tests {
     fn check() -> RecoverableOrRefuse {
         let mut check = RecoverableOrRefuse::default();
         let promised = check.promised.entry((1, 2)).or_default();
-        promised.votes(4, 5);
-        promised.acks(4, 90);
-        promised.acks(3, 95);
-        promised.replaces(93);
+        promised.on_vote(4, 5);
+        promised.on_ack(4, 90);
+        promised.on_ack(3, 95);
+        promised.on_replace(93);
         check
     }
 
-    const ALL: Found = Found { last: 92, term: 4, vote: 5 };
+    const COMPLETE: RecoveredState = RecoveredState { last: 92, term: 4, vote: 5 };
 
     #[test]
     fn recovering_everything_passes() {
-        check().recovers(1, 2, ALL).unwrap();
-        check().recovers(1, 2, Found { last: 99, term: 6, vote: 0 }).unwrap();
-        check().recovers(1, 1, Found { last: 0, term: 0, vote: 0 }).unwrap();
+        check().check_recovery(1, 2, COMPLETE).unwrap();
+        check().check_recovery(1, 2, RecoveredState { last: 99, term: 6, vote: 0 }).unwrap();
+        check().check_recovery(1, 1, RecoveredState { last: 0, term: 0, vote: 0 }).unwrap();
     }
 
     #[test]
     fn recovering_less_than_promised_fails() {
-        let text = |found| check().recovers(1, 2, found).unwrap_err().text;
+        let text = |recovered| check().check_recovery(1, 2, recovered).unwrap_err().text;
         assert_eq!(
-            text(Found { last: 91, ..ALL }),
+            text(RecoveredState { last: 91, ..COMPLETE }),
             "n3 started from a damaged disk as if it were intact: its log ends at 91, but it \
              acknowledged 92"
         );
-        assert!(text(Found { term: 3, ..ALL }).contains("acknowledged entries in term 4"));
-        assert!(text(Found { vote: 0, ..ALL }).contains("forgotten its vote for n5 in term 4"));
+        assert!(
+            text(RecoveredState { term: 3, ..COMPLETE }).contains("acknowledged entries in term 4")
+        );
+        assert!(
+            text(RecoveredState { vote: 0, ..COMPLETE })
+                .contains("forgotten its vote for n5 in term 4")
+        );
     }
 
     #[test]
     fn vote_of_earlier_term_may_be_forgotten() {
-        let mut promised = Promised::default();
-        promised.votes(4, 5);
-        promised.acks(6, 10);
-        assert!(promised.missing(Found { last: 10, term: 6, vote: 0 }).is_none());
+        let mut promised = Promises::default();
+        promised.on_vote(4, 5);
+        promised.on_ack(6, 10);
+        assert!(promised.broken_promise(RecoveredState { last: 10, term: 6, vote: 0 }).is_none());
     }
 }

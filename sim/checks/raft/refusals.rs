@@ -5,15 +5,15 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",
-    plain::<Refusals>,
+    without_argument::<Refusals>,
 );
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ struct Refusals {
 }
 
 impl Refusals {
-    fn note(&mut self, event: &RaftEvent) {
+    fn record(&mut self, event: &RaftEvent) {
         match event {
             RaftEvent::BodyRefused { .. } => self.bodies += 1,
             RaftEvent::SnapshotFailed { .. } => self.snapshots += 1,
@@ -39,17 +39,17 @@ impl Check for Refusals {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.note(event);
+            self.record(event);
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let one = |name, value| Measure { name, value, unit: Unit::Count };
+        let metric = |name, value| Measure { name, value, unit: Unit::Count };
         vec![
-            one("bodies_refused", self.bodies),
-            one("snapshots_failed", self.snapshots),
-            one("restores_failed", self.restores),
+            metric("bodies_refused", self.bodies),
+            metric("snapshots_failed", self.snapshots),
+            metric("restores_failed", self.restores),
         ]
     }
 }
@@ -62,12 +62,12 @@ mod tests {
     fn each_attempt_counts() {
         let mut check = Refusals::default();
         for _ in 0..2 {
-            check.note(&RaftEvent::BodyRefused { group: 0, from: 1, bytes: 1 });
+            check.record(&RaftEvent::BodyRefused { group: 0, from: 1, bytes: 1 });
         }
-        check.note(&RaftEvent::SnapshotFailed { group: 0, why: 1 });
-        check.note(&RaftEvent::SnapshotSent { group: 0, to: 2, index: 1, ok: false });
+        check.record(&RaftEvent::SnapshotFailed { group: 0, why: 1 });
+        check.record(&RaftEvent::SnapshotSent { group: 0, to: 2, index: 1, ok: false });
         assert_eq!((check.bodies, check.snapshots, check.restores), (2, 1, 0));
-        check.note(&RaftEvent::RestoreFailed { group: 0, index: 1, bytes: 1 });
+        check.record(&RaftEvent::RestoreFailed { group: 0, index: 1, bytes: 1 });
         assert_eq!(check.restores, 1);
     }
 }

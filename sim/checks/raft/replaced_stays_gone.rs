@@ -12,20 +12,20 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "entries that a leader has overwritten do not reappear after a reboot, once the node has \
      acknowledged the new ones",
-    plain::<ReplacedStaysGone>,
+    without_argument::<ReplacedStaysGone>,
 );
 
 /// The log suffix that a node discarded most recently.
-struct Gone {
+struct ReplacedSuffix {
     /// The term of the leader that replaced the suffix.
     term: u64,
     first: u64,
@@ -36,7 +36,7 @@ struct Gone {
 
 /// The most recently replaced suffix of each (host, group).
 #[derive(Default)]
-struct ReplacedStaysGone(BTreeMap<(usize, u32), Gone>);
+struct ReplacedStaysGone(BTreeMap<(usize, u32), ReplacedSuffix>);
 
 impl Check for ReplacedStaysGone {
     hears!(RaftEvent; no Appended, Applied);
@@ -46,27 +46,33 @@ impl Check for ReplacedStaysGone {
         let key = (fact.host, event.group());
         match *event {
             RaftEvent::Replaced { term, first, last, last_term, .. } => {
-                self.0
-                    .insert(key, Gone { term, first, end: (last, last_term), acknowledged: false });
+                self.0.insert(
+                    key,
+                    ReplacedSuffix { term, first, end: (last, last_term), acknowledged: false },
+                );
             }
             RaftEvent::AppendAcked { term, index, .. } => {
-                let covers = |gone: &&mut Gone| term == gone.term && index >= gone.first;
+                let covers =
+                    |suffix: &&mut ReplacedSuffix| term == suffix.term && index >= suffix.first;
                 self.0
                     .get_mut(&key)
                     .filter(covers)
                     .into_iter()
-                    .for_each(|gone| gone.acknowledged = true);
+                    .for_each(|suffix| suffix.acknowledged = true);
             }
             RaftEvent::SnapshotInstalled { .. } => drop(self.0.remove(&key)),
             RaftEvent::Recovered { group, last, last_term, .. } => {
-                let sound = !view.damaged(fact.host) && !view.forgot(fact.host);
-                let back =
-                    |gone: &Gone| sound && gone.acknowledged && gone.end == (last, last_term);
-                if let Some(Gone { first, term, .. }) = self.0.remove(&key).filter(back) {
-                    let who = node(fact.host);
+                let is_intact = !view.damaged(fact.host) && !view.forgot(fact.host);
+                let has_reappeared = |suffix: &ReplacedSuffix| {
+                    is_intact && suffix.acknowledged && suffix.end == (last, last_term)
+                };
+                if let Some(ReplacedSuffix { first, term, .. }) =
+                    self.0.remove(&key).filter(has_reappeared)
+                {
+                    let name = node_name(fact.host);
                     let group = of_group(group);
                     let text = format!(
-                        "{who} recovered entry {last} of term {last_term}, although entries from \
+                        "{name} recovered entry {last} of term {last_term}, although entries from \
                          {first} on were overwritten in term {term}{group}"
                     );
                     return Err(Finding::at(fact.host, text));

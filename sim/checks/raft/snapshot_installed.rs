@@ -5,14 +5,15 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::sometimes;
-use crate::raft::counter::seen;
+use crate::common::entry::sometimes;
+use crate::raft::counter::count_events;
 
-pub const WORD: CheckWord = sometimes("a node installed a snapshot from a peer", |a| seen(a, sees));
+pub const WORD: CheckDefinition =
+    sometimes("a node installed a snapshot from a peer", |a| count_events(a, is_match));
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_match(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::SnapshotInstalled { .. }))
 }
 
@@ -29,7 +30,7 @@ mod tests {
         let serialized_ns = 4;
         let own =
             RaftEvent::SnapshotFinished { group: 0, index: 9, bytes: 1, took_ns, serialized_ns };
-        assert_eq!(count(sees, &[(0, &own)]), 0);
-        assert_eq!(count(sees, &[(0, &installed), (0, &own), (0, &installed)]), 2);
+        assert_eq!(count(is_match, &[(0, &own)]), 0);
+        assert_eq!(count(is_match, &[(0, &installed), (0, &own), (0, &installed)]), 2);
     }
 }

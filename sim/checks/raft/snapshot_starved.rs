@@ -12,28 +12,28 @@ use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::death;
-use crate::common::word::{plain, sometimes};
+use crate::common::entry::{sometimes, without_argument};
+use crate::common::node::termination_cause;
 
-pub const WORD: CheckWord = sometimes(
+pub const WORD: CheckDefinition = sometimes(
     "a consensus loop was delayed by more than a heartbeat interval while its host took a snapshot",
-    plain::<SnapshotStarved>,
+    without_argument::<SnapshotStarved>,
 );
 
 /// A host's most recent snapshot and resume from a pause.
 #[derive(Clone, Copy, Debug, Default)]
-struct Lately {
+struct RecentActivity {
     /// The start of the latest snapshot, and its end if it has finished.
     snapshot: Option<(Time, Option<Time>)>,
     resumed: Option<Time>,
 }
 
-impl Lately {
+impl RecentActivity {
     /// Whether the snapshot delayed a loop that ran at time `at`, `delay` after it was due.
-    fn starved(&self, at: Time, late: Time) -> bool {
-        let due = at.saturating_sub(late);
+    fn is_starved(&self, at: Time, delay: Time) -> bool {
+        let due = at.saturating_sub(delay);
         let paused = self.resumed.is_some_and(|resumed| resumed >= due);
         let overlaps = |(_, end): (Time, Option<Time>)| end.is_none_or(|end| end > due);
         !paused && self.snapshot.is_some_and(overlaps)
@@ -42,7 +42,7 @@ impl Lately {
 
 #[derive(Default)]
 struct SnapshotStarved {
-    hosts: BTreeMap<usize, Lately>,
+    hosts: BTreeMap<usize, RecentActivity>,
     count: u64,
 }
 
@@ -50,7 +50,7 @@ impl Check for SnapshotStarved {
     hears!(KernelEvent, RaftEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        if death(fact).is_some() {
+        if termination_cause(fact).is_some() {
             self.hosts.remove(&fact.host);
         } else if let Some(KernelEvent::Resumed { .. }) = fact.get() {
             self.hosts.entry(fact.host).or_default().resumed = Some(fact.at);
@@ -61,12 +61,12 @@ impl Check for SnapshotStarved {
                 self.hosts.entry(fact.host).or_default().snapshot = Some((fact.at, None));
             }
             RaftEvent::SnapshotFinished { .. } => {
-                let lately = self.hosts.entry(fact.host).or_default();
-                lately.snapshot = lately.snapshot.map(|(start, _)| (start, Some(fact.at)));
+                let recent = self.hosts.entry(fact.host).or_default();
+                recent.snapshot = recent.snapshot.map(|(start, _)| (start, Some(fact.at)));
             }
             RaftEvent::ThreadLate { late_ns, .. } => {
-                let lately = self.hosts.entry(fact.host).or_default();
-                self.count += u64::from(lately.starved(fact.at, *late_ns));
+                let recent = self.hosts.entry(fact.host).or_default();
+                self.count += u64::from(recent.is_starved(fact.at, *late_ns));
             }
             _ => {}
         }
@@ -84,18 +84,18 @@ mod tests {
 
     #[test]
     fn delay_during_snapshot_is_starvation() {
-        let open = Lately { snapshot: Some((100, None)), resumed: None };
-        assert!(open.starved(800, 600));
-        let ended = Lately { snapshot: Some((100, Some(700))), resumed: Some(50) };
-        assert!(ended.starved(800, 600));
+        let open = RecentActivity { snapshot: Some((100, None)), resumed: None };
+        assert!(open.is_starved(800, 600));
+        let ended = RecentActivity { snapshot: Some((100, Some(700))), resumed: Some(50) };
+        assert!(ended.is_starved(800, 600));
     }
 
     #[test]
     fn delay_outside_snapshot_or_during_pause_is_not_starvation() {
-        assert!(!Lately::default().starved(800, 600));
-        let ended = Lately { snapshot: Some((100, Some(150))), resumed: None };
-        assert!(!ended.starved(800, 600));
-        let paused = Lately { snapshot: Some((100, None)), resumed: Some(750) };
-        assert!(!paused.starved(800, 600));
+        assert!(!RecentActivity::default().is_starved(800, 600));
+        let ended = RecentActivity { snapshot: Some((100, Some(150))), resumed: None };
+        assert!(!ended.is_starved(800, 600));
+        let paused = RecentActivity { snapshot: Some((100, None)), resumed: Some(750) };
+        assert!(!paused.is_starved(800, 600));
     }
 }

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures snapshots: snapshots (local snapshots that became durable), snapshot_max (longest \
      time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
      snapshot_5 (time to serialise a host's first to fifth snapshot)",
-    plain::<Snapshots>,
+    without_argument::<Snapshots>,
 );
 
 /// The metric names for a host's first five snapshots.
@@ -28,22 +28,22 @@ struct Snapshots {
     /// The number of snapshots taken by each (group, host).
     counts: BTreeMap<(u32, usize), usize>,
     /// The longest serialisation time of any host's first snapshot, second snapshot, and so on.
-    nth: Vec<Time>,
+    nth_serialize_max: Vec<Time>,
     longest: Time,
     installed: u64,
 }
 
 impl Snapshots {
-    fn note(&mut self, host: usize, event: &RaftEvent) {
+    fn record(&mut self, host: usize, event: &RaftEvent) {
         match event {
             RaftEvent::SnapshotFinished { group, took_ns, serialized_ns, .. } => {
                 self.taken += 1;
                 self.longest = self.longest.max(*took_ns);
                 let count = self.counts.entry((*group, host)).or_default();
-                if self.nth.len() == *count && *count < NAMES.len() {
-                    self.nth.push(0);
+                if self.nth_serialize_max.len() == *count && *count < NAMES.len() {
+                    self.nth_serialize_max.push(0);
                 }
-                if let Some(longest) = self.nth.get_mut(*count) {
+                if let Some(longest) = self.nth_serialize_max.get_mut(*count) {
                     *longest = (*longest).max(*serialized_ns);
                 }
                 *count += 1;
@@ -59,13 +59,13 @@ impl Check for Snapshots {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.note(fact.host, event);
+            self.record(fact.host, event);
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let nth = NAMES.into_iter().zip(&self.nth);
+        let nth = NAMES.into_iter().zip(&self.nth_serialize_max);
         let nth = nth.map(|(name, value)| Measure { name, value: *value, unit: Unit::Time });
         let all = [
             Measure { name: "snapshots", value: self.taken, unit: Unit::Count },
@@ -88,10 +88,10 @@ mod tests {
     fn longest_is_kept_and_unfinished_snapshot_is_ignored() {
         let mut check = Snapshots::default();
         for took_ns in [5, 9, 7] {
-            check.note(0, &RaftEvent::SnapshotStarted { group: 0, index: 1, bytes: 1 });
-            check.note(0, &finished(took_ns, 0));
+            check.record(0, &RaftEvent::SnapshotStarted { group: 0, index: 1, bytes: 1 });
+            check.record(0, &finished(took_ns, 0));
         }
-        check.note(0, &RaftEvent::SnapshotStarted { group: 0, index: 2, bytes: 1 });
+        check.record(0, &RaftEvent::SnapshotStarted { group: 0, index: 2, bytes: 1 });
         assert_eq!((check.taken, check.longest, check.installed), (3, 9, 0));
     }
 
@@ -99,8 +99,8 @@ mod tests {
     fn first_five_snapshots_report_the_slowest_host() {
         let mut check = Snapshots::default();
         for (host, took_ns) in [(0, 4), (1, 6), (1, 2), (0, 3), (0, 1), (0, 1), (0, 8), (0, 99)] {
-            check.note(host, &finished(500, took_ns));
+            check.record(host, &finished(500, took_ns));
         }
-        assert_eq!(check.nth, [6, 3, 1, 1, 8]);
+        assert_eq!(check.nth_serialize_max, [6, 3, 1, 1, 8]);
     }
 }

@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "all nodes apply the same entries in the same order, exactly once, and reach the same state",
-    plain::<StateMachineSafety>,
+    without_argument::<StateMachineSafety>,
 );
 
 #[derive(Clone, Copy)]
@@ -37,20 +37,20 @@ struct StateMachineSafety {
 }
 
 impl StateMachineSafety {
-    fn recovers(&mut self, group: u32, host: usize, index: u64) {
+    fn on_recovery(&mut self, group: u32, host: usize, index: u64) {
         self.applied.insert((group, host), index);
     }
 
-    fn applies(
+    fn on_apply(
         &mut self,
         group: u32,
         (first, last): (u64, u64),
         state: State,
     ) -> Result<(), Finding> {
-        let known = self.applied.entry((group, state.host)).or_insert(0);
-        let before = std::mem::replace(known, last);
+        let applied_index = self.applied.entry((group, state.host)).or_insert(0);
+        let before = std::mem::replace(applied_index, last);
         if first != before + 1 {
-            let name = node(state.host);
+            let name = node_name(state.host);
             let group = of_group(group);
             let text = format!(
                 "{name}{group} applied entries {first} to {last}, but its last applied index was \
@@ -58,15 +58,15 @@ impl StateMachineSafety {
             );
             return Err(Finding::at(state.host, text));
         }
-        self.reaches(group, last, state)
+        self.check_state(group, last, state)
     }
 
-    fn installs(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
+    fn on_snapshot(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
         self.applied.insert((group, state.host), index);
-        self.reaches(group, index, state)
+        self.check_state(group, index, state)
     }
 
-    fn reaches(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
+    fn check_state(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
         let Some(slot) = self.states.entry(group).or_default().slot(index) else { return Ok(()) };
         let first = *slot.get_or_insert(state);
         let what = if first.chain != state.chain {
@@ -76,8 +76,8 @@ impl StateMachineSafety {
         } else {
             return Ok(());
         };
-        let a = node(first.host);
-        let b = node(state.host);
+        let a = node_name(first.host);
+        let b = node_name(state.host);
         let group = of_group(group);
         let text = format!("{a} and {b}{group} applied {what} (up to index {index})");
         Err(Finding { hosts: vec![first.host, state.host], text })
@@ -91,16 +91,16 @@ impl Check for StateMachineSafety {
         let host = fact.host;
         match fact.get() {
             Some(RaftEvent::Recovered { group, snapshot_index, .. }) => {
-                self.recovers(*group, host, *snapshot_index);
+                self.on_recovery(*group, host, *snapshot_index);
                 Ok(())
             }
             Some(RaftEvent::Applied { group, first, last, chain, state_hash }) => {
                 let state = State { chain: *chain, hash: *state_hash, host };
-                self.applies(*group, (*first, *last), state)
+                self.on_apply(*group, (*first, *last), state)
             }
             Some(RaftEvent::SnapshotInstalled { group, index, chain, state_hash, .. }) => {
                 let state = State { chain: *chain, hash: *state_hash, host };
-                self.installs(*group, *index, state)
+                self.on_snapshot(*group, *index, state)
             }
             _ => Ok(()),
         }
@@ -118,21 +118,21 @@ mod tests {
     #[test]
     fn same_state_by_log_snapshot_or_replay_passes() {
         let mut check = StateMachineSafety::default();
-        check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
-        check.applies(0, (5, 9), state(90, 9, 0)).unwrap();
-        check.installs(0, 9, state(90, 9, 1)).unwrap();
-        check.applies(0, (10, 10), state(100, 10, 1)).unwrap();
-        check.recovers(0, 0, 4);
-        check.applies(0, (5, 10), state(100, 10, 0)).unwrap();
+        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
+        check.on_apply(0, (5, 9), state(90, 9, 0)).unwrap();
+        check.on_snapshot(0, 9, state(90, 9, 1)).unwrap();
+        check.on_apply(0, (10, 10), state(100, 10, 1)).unwrap();
+        check.on_recovery(0, 0, 4);
+        check.on_apply(0, (5, 10), state(100, 10, 0)).unwrap();
     }
 
     #[test]
     fn different_entries_or_states_fail() {
         let mut check = StateMachineSafety::default();
-        check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
-        let finding = check.applies(0, (1, 4), state(41, 4, 1)).unwrap_err();
+        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
+        let finding = check.on_apply(0, (1, 4), state(41, 4, 1)).unwrap_err();
         assert_eq!(finding.text, "n1 and n2 applied different entries (up to index 4)");
-        let finding = check.installs(0, 4, state(40, 5, 2)).unwrap_err();
+        let finding = check.on_snapshot(0, 4, state(40, 5, 2)).unwrap_err();
         assert!(
             finding.text.contains("but have different states (up to index 4)"),
             "{}",
@@ -143,9 +143,9 @@ mod tests {
     #[test]
     fn repeated_or_skipped_entry_fails() {
         let mut check = StateMachineSafety::default();
-        check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
-        let finding = check.applies(0, (4, 5), state(50, 5, 0)).unwrap_err();
+        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
+        let finding = check.on_apply(0, (4, 5), state(50, 5, 0)).unwrap_err();
         assert_eq!(finding.text, "n1 applied entries 4 to 5, but its last applied index was 4");
-        assert!(check.applies(0, (7, 8), state(80, 8, 0)).is_err());
+        assert!(check.on_apply(0, (7, 8), state(80, 8, 0)).is_err());
     }
 }

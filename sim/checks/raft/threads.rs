@@ -5,25 +5,25 @@
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
      exceeded the heartbeat interval)",
-    plain::<Threads>,
+    without_argument::<Threads>,
 );
 
 #[derive(Default)]
 struct Threads {
-    latest: Time,
+    max_delay: Time,
     count: u64,
 }
 
 impl Threads {
-    fn late(&mut self, by: Time) {
-        self.latest = self.latest.max(by);
+    fn record_delay(&mut self, delay: Time) {
+        self.max_delay = self.max_delay.max(delay);
         self.count += 1;
     }
 }
@@ -33,14 +33,14 @@ impl Check for Threads {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::ThreadLate { late_ns, .. }) = fact.get() {
-            self.late(*late_ns);
+            self.record_delay(*late_ns);
         }
         Ok(())
     }
 
     fn measures(&self, _: &View<'_>) -> Vec<Measure> {
         vec![
-            Measure { name: "thread_late_max", value: self.latest, unit: Unit::Time },
+            Measure { name: "thread_late_max", value: self.max_delay, unit: Unit::Time },
             Measure { name: "thread_late_count", value: self.count, unit: Unit::Count },
         ]
     }
@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn longest_delay_is_kept() {
         let mut check = Threads::default();
-        check.late(700);
-        check.late(80);
-        assert_eq!((check.latest, check.count), (700, 2));
+        check.record_delay(700);
+        check.record_delay(80);
+        assert_eq!((check.max_delay, check.count), (700, 2));
     }
 }

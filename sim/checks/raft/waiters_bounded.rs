@@ -9,12 +9,12 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::always;
+use crate::common::entry::always;
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "a node never has more tasks, or more requests waiting for a proposal or read, than the \
      number in parentheses",
     make,
@@ -23,34 +23,34 @@ pub const WORD: CheckWord = always(
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `waiters_bounded(500)`";
     let text = argument.ok_or(format!("a limit is required, {example}"))?;
-    let most = text
+    let limit = text
         .trim()
         .parse::<u64>()
         .map_err(|_| format!("`{text}` is not a whole number; write a limit, {example}"))?;
-    if most == 0 {
+    if limit == 0 {
         return Err(format!("the limit must be greater than 0, {example}"));
     }
-    Ok(Box::new(WaitersBounded { most }))
+    Ok(Box::new(WaitersBounded { limit }))
 }
 
 struct WaitersBounded {
-    most: u64,
+    limit: u64,
 }
 
 impl WaitersBounded {
-    fn judge(&self, fact: &Fact<'_>, tasks: u64) -> Result<(), Finding> {
+    fn verify(&self, fact: &Fact<'_>, tasks: u64) -> Result<(), Finding> {
         let (count, what) = match fact.get() {
             Some(RaftEvent::WaitersGrew { count, .. }) if *count > tasks => {
                 (*count, "requests that wait for their outcome")
             }
             _ => (tasks, "tasks"),
         };
-        if count <= self.most {
+        if count <= self.limit {
             return Ok(());
         }
-        let name = node(fact.host);
-        let most = self.most;
-        Err(Finding::at(fact.host, format!("{name} has {count} {what}; the limit is {most}")))
+        let name = node_name(fact.host);
+        let limit = self.limit;
+        Err(Finding::at(fact.host, format!("{name} has {count} {what}; the limit is {limit}")))
     }
 }
 
@@ -59,7 +59,7 @@ impl Check for WaitersBounded {
         if fact.host >= view.nodes() {
             return Ok(());
         }
-        self.judge(fact, view.tasks(fact.host) as u64)
+        self.verify(fact, view.tasks(fact.host) as u64)
     }
 }
 
@@ -78,9 +78,9 @@ mod tests {
 
     #[test]
     fn tasks_and_waiters_may_reach_but_not_exceed_limit() {
-        let check = WaitersBounded { most: 100 };
+        let check = WaitersBounded { limit: 100 };
         let judge = |event: &dyn host::Event, tasks| {
-            check.judge(&Fact { at: 1, host: 2, boot: 1, event }, tasks).map_err(|f| f.text)
+            check.verify(&Fact { at: 1, host: 2, boot: 1, event }, tasks).map_err(|f| f.text)
         };
         let booted = KernelEvent::Booted { boot: 1 };
         let grew = |count| RaftEvent::WaitersGrew { group: 1, count };

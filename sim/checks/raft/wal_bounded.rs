@@ -10,38 +10,39 @@
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::node::node;
-use crate::common::word::always;
-use crate::raft::wal::LOG;
+use crate::common::entry::always;
+use crate::common::node::node_name;
+use crate::raft::wal::WAL_DIR;
 
-pub const WORD: CheckWord = always("a node's log files never exceed the size in parentheses", make);
+pub const WORD: CheckDefinition =
+    always("a node's log files never exceed the size in parentheses", make);
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `wal_bounded(2MB)`";
     let text = argument.ok_or(format!("a size is required, {example}"))?;
-    let most = parse_size(text)?;
-    if most.0 == 0 {
+    let limit = parse_size(text)?;
+    if limit.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(WalBounded { most }))
+    Ok(Box::new(WalBounded { limit }))
 }
 
 struct WalBounded {
-    most: Size,
+    limit: Size,
 }
 
 impl WalBounded {
-    fn looks(&self, host: usize, bytes: u64) -> Result<(), Finding> {
-        let over = bytes.saturating_sub(self.most.0);
+    fn check_size(&self, host: usize, bytes: u64) -> Result<(), Finding> {
+        let over = bytes.saturating_sub(self.limit.0);
         if over == 0 {
             return Ok(());
         }
-        let name = node(host);
-        let most = show_size(self.most);
+        let name = node_name(host);
+        let limit = show_size(self.limit);
         let text = format!(
-            "the log files of {name} take {bytes} bytes, {over} more than the limit of {most}"
+            "the log files of {name} take {bytes} bytes, {over} more than the limit of {limit}"
         );
         Err(Finding::at(host, text))
     }
@@ -53,7 +54,7 @@ impl Check for WalBounded {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.looks(fact.host, view.bytes_below(fact.host, LOG))
+                self.check_size(fact.host, view.bytes_below(fact.host, WAL_DIR))
             }
             _ => Ok(()),
         }
@@ -74,9 +75,9 @@ mod tests {
 
     #[test]
     fn log_may_reach_but_not_exceed_limit() {
-        let check = WalBounded { most: Size(2_000_000) };
-        check.looks(1, 2_000_000).unwrap();
-        let finding = check.looks(1, 2_000_096).unwrap_err();
+        let check = WalBounded { limit: Size(2_000_000) };
+        check.check_size(1, 2_000_000).unwrap();
+        let finding = check.check_size(1, 2_000_096).unwrap_err();
         assert_eq!(
             finding.text,
             "the log files of n2 take 2000096 bytes, 96 more than the limit of 2MB"

@@ -5,18 +5,18 @@
 //! `exactly_once` checks that no command is executed twice.
 
 use seed::check::Fact;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     sometimes("a client's duplicate command was answered from its session", |a| {
-        seen::<StoreEvent>(a, sees)
+        event_counter::<StoreEvent>(a, is_match)
     });
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_match(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(StoreEvent::Repeated { .. }))
 }
 
@@ -29,7 +29,7 @@ mod tests {
     fn duplicate_counts_but_first_execution_does_not() {
         let done = StoreEvent::Done { session: 7, op: 1, index: 20 };
         let again = StoreEvent::Repeated { session: 7, op: 1, index: 24 };
-        assert_eq!(count(sees, &[(0, &done), (1, &done)]), 0);
-        assert_eq!(count(sees, &[(0, &done), (0, &again), (1, &again)]), 2);
+        assert_eq!(count(is_match, &[(0, &done), (1, &done)]), 0);
+        assert_eq!(count(is_match, &[(0, &done), (0, &again), (1, &again)]), 2);
     }
 }

@@ -14,24 +14,24 @@ use std::collections::BTreeMap;
 
 use seed::check::{Check, Fact, Finding, View};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::node::node;
-use crate::common::word::{always, plain};
+use crate::common::entry::{always, without_argument};
+use crate::common::node::node_name;
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "each operation of a client session takes effect at exactly one log index, on all nodes and \
      across restarts",
-    plain::<ExactlyOnce>,
+    without_argument::<ExactlyOnce>,
 );
 
 /// The number of recent operations per session that are tracked individually.
-const REMEMBERED: usize = 64;
+const RECENT_OPS_MAX: usize = 64;
 
 /// The log index at which an operation was applied, and the host that applied it.
 #[derive(Clone, Copy)]
-struct Done {
+struct AppliedAt {
     index: u64,
     host: usize,
 }
@@ -39,43 +39,44 @@ struct Done {
 /// The operations that one session has applied.
 #[derive(Default)]
 struct Session {
-    last: BTreeMap<u64, Done>,
+    recent: BTreeMap<u64, AppliedAt>,
     /// A summary of the operations older than `recent`: the highest operation number and the
     /// highest log index.
-    before: Option<(u64, u64)>,
+    older: Option<(u64, u64)>,
     /// How many distinct operations took effect.
     applied: u64,
 }
 
 impl Session {
-    fn does(&mut self, op: u64, done: Done) -> Result<(), String> {
-        if let Some(first) = self.last.get(&op) {
+    fn record(&mut self, op: u64, applied_at: AppliedAt) -> Result<(), String> {
+        if let Some(first) = self.recent.get(&op) {
             let index = first.index;
-            let who = node(first.host);
-            return if index == done.index {
+            let name = node_name(first.host);
+            return if index == applied_at.index {
                 Ok(())
             } else {
-                Err(format!("which {who} had already applied at index {index}"))
+                Err(format!("which {name} had already applied at index {index}"))
             };
         }
-        if let Some((oldest, index)) = self.before
-            && op <= oldest
+        if let Some((max_op, index)) = self.older
+            && op <= max_op
         {
-            return if done.index <= index {
+            return if applied_at.index <= index {
                 Ok(())
             } else {
                 Err(format!(
-                    "although the session's operations up to {oldest} were applied by index \
+                    "although the session's operations up to {max_op} were applied by index \
                      {index}"
                 ))
             };
         }
-        self.last.insert(op, done);
+        self.recent.insert(op, applied_at);
         self.applied += 1;
-        if self.last.len() > REMEMBERED {
-            let (op, done) = self.last.pop_first().expect("the map is not empty");
-            let index = self.before.map_or(done.index, |(_, index)| index.max(done.index));
-            self.before = Some((op, index));
+        if self.recent.len() > RECENT_OPS_MAX {
+            let (op, applied_at) = self.recent.pop_first().expect("the map is not empty");
+            let index =
+                self.older.map_or(applied_at.index, |(_, index)| index.max(applied_at.index));
+            self.older = Some((op, index));
         }
         Ok(())
     }
@@ -87,14 +88,14 @@ struct ExactlyOnce {
 }
 
 impl ExactlyOnce {
-    fn does(&mut self, session: u64, op: u64, done: Done) -> Result<(), Finding> {
-        let judged = self.sessions.entry(session).or_default().does(op, done);
-        judged.map_err(|why| {
-            let who = node(done.host);
-            let index = done.index;
+    fn on_apply(&mut self, session: u64, op: u64, applied_at: AppliedAt) -> Result<(), Finding> {
+        let result = self.sessions.entry(session).or_default().record(op, applied_at);
+        result.map_err(|why| {
+            let name = node_name(applied_at.host);
+            let index = applied_at.index;
             let text =
-                format!("{who} applied op {op} of session {session} at index {index}, {why}");
-            Finding::at(done.host, text)
+                format!("{name} applied op {op} of session {session} at index {index}, {why}");
+            Finding::at(applied_at.host, text)
         })
     }
 }
@@ -105,7 +106,7 @@ impl Check for ExactlyOnce {
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(StoreEvent::Done { session, op, index }) => {
-                self.does(*session, *op, Done { index: *index, host: fact.host })
+                self.on_apply(*session, *op, AppliedAt { index: *index, host: fact.host })
             }
             _ => Ok(()),
         }
@@ -126,39 +127,38 @@ mod tests {
     use super::*;
 
     /// Runs the check on events given as (host, session, op, index).
-    fn judge(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
+    fn run(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
         let mut check = ExactlyOnce::default();
         facts.iter().try_for_each(|(host, session, op, index)| {
-            check.does(*session, *op, Done { index: *index, host: *host })
+            check.on_apply(*session, *op, AppliedAt { index: *index, host: *host })
         })
     }
 
     #[test]
     fn same_index_on_all_nodes_and_in_replays_passes() {
-        judge(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)])
-            .unwrap();
+        run(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)]).unwrap();
     }
 
     #[test]
     fn different_index_fails() {
-        let finding = judge(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
+        let finding = run(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
         assert_eq!(
             finding.text,
             "n2 applied op 1 of session 7 at index 31, which n1 had already applied at index 20"
         );
-        assert!(judge(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
+        assert!(run(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
     }
 
     #[test]
     fn old_operation_may_be_replayed_but_not_repeated() {
         let ops: Vec<(usize, u64, u64, u64)> = (1..=200).map(|op| (0, 7, op, 10 * op)).collect();
-        judge(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
-        let finding = judge(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
+        run(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
+        let finding = run(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
         assert!(finding.text.ends_with("up to 136 were applied by index 1360"), "{finding:?}");
         let mut check = ExactlyOnce::default();
         for (host, session, op, index) in ops {
-            check.does(session, op, Done { index, host }).unwrap();
+            check.on_apply(session, op, AppliedAt { index, host }).unwrap();
         }
-        assert_eq!(check.sessions[&7].last.len(), REMEMBERED);
+        assert_eq!(check.sessions[&7].recent.len(), RECENT_OPS_MAX);
     }
 }

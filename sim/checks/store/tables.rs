@@ -11,23 +11,23 @@
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
      (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
      nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
      encoded values, log_ratio (value bytes per log byte) and write_amplification (bytes written \
      per value byte); applied_after_close (nodes that applied a command after closing their \
      table)",
-    plain::<Tables>,
+    without_argument::<Tables>,
 );
 
 /// The directory of a node's table files.
-const TABLE: &str = "table/";
+const TABLE_DIR: &str = "table/";
 
 #[derive(Default)]
 struct Tables {
@@ -45,16 +45,16 @@ struct Tables {
 }
 
 impl Tables {
-    fn looked(&mut self, table: u64, disk: u64) {
+    fn record_sizes(&mut self, table: u64, disk: u64) {
         self.table = self.table.max(table);
         self.disk = self.disk.max(disk);
     }
 
-    fn look(&mut self, view: &View<'_>, host: usize) {
-        self.looked(view.bytes_below(host, TABLE), view.bytes_below(host, ""));
+    fn sample_sizes(&mut self, view: &View<'_>, host: usize) {
+        self.record_sizes(view.bytes_below(host, TABLE_DIR), view.bytes_below(host, ""));
     }
 
-    fn note(&mut self, event: &StoreEvent) {
+    fn record(&mut self, event: &StoreEvent) {
         match event {
             StoreEvent::Batched { commands, .. } => {
                 self.batches += 1;
@@ -69,30 +69,30 @@ impl Tables {
 
     /// Returns the metrics. The arguments are the bytes written to the table, to the log, and to
     /// the table, log and snapshots together, each as the maximum over all nodes.
-    fn all(&self, table_written: u64, log_written: u64, written: u64) -> Vec<Measure> {
-        let one = |name, value, unit| Measure { name, value, unit };
+    fn metrics(&self, table_written: u64, log_written: u64, written: u64) -> Vec<Measure> {
+        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = Vec::new();
         if table_written > 0 {
-            out.push(one("table_written_bytes", table_written, Unit::Bytes));
-            out.push(one("table_bytes_max", self.table, Unit::Bytes));
+            out.push(metric("table_written_bytes", table_written, Unit::Bytes));
+            out.push(metric("table_bytes_max", self.table, Unit::Bytes));
         }
-        out.push(one("disk_used_max", self.disk, Unit::Bytes));
-        out.push(one("applied_after_close", self.after_close, Unit::Count));
+        out.push(metric("disk_used_max", self.disk, Unit::Bytes));
+        out.push(metric("applied_after_close", self.after_close, Unit::Count));
         let batch = (self.commands * 1000).checked_div(self.batches);
         if let Some(value) = batch {
-            out.push(one("batch_mean", value, Unit::Ratio));
-            out.push(one("batches_given_up", self.given_up, Unit::Count));
+            out.push(metric("batch_mean", value, Unit::Ratio));
+            out.push(metric("batches_given_up", self.given_up, Unit::Count));
         }
-        out.push(one("written_bytes", written, Unit::Bytes));
+        out.push(metric("written_bytes", written, Unit::Bytes));
         if self.raw > 0 {
             let ratio = |of: u64, to: u64| {
                 let thousandths = (u128::from(of) * 1000).checked_div(u128::from(to));
                 thousandths.map(|value| u64::try_from(value).unwrap_or(u64::MAX))
             };
             let of_log = ratio(self.raw, log_written);
-            out.extend(of_log.map(|value| one("log_ratio", value, Unit::Ratio)));
+            out.extend(of_log.map(|value| metric("log_ratio", value, Unit::Ratio)));
             let of_all = ratio(written, self.raw);
-            out.extend(of_all.map(|value| one("write_amplification", value, Unit::Ratio)));
+            out.extend(of_all.map(|value| metric("write_amplification", value, Unit::Ratio)));
         }
         out
     }
@@ -104,12 +104,12 @@ impl Check for Tables {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.look(view, fact.host);
+                self.sample_sizes(view, fact.host);
             }
             Some(_) => {}
             None => {
                 if let Some(event) = fact.get() {
-                    self.note(event);
+                    self.record(event);
                 }
             }
         }
@@ -118,16 +118,16 @@ impl Check for Tables {
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
         let nodes = 0..view.nodes();
-        let most = |of: &dyn Fn(usize) -> u64| nodes.clone().map(of).max().unwrap_or(0);
+        let max_of = |of: &dyn Fn(usize) -> u64| nodes.clone().map(of).max().unwrap_or(0);
         let mut end = Tables { ..*self };
-        end.looked(
-            most(&|host| view.bytes_below(host, TABLE)),
-            most(&|host| view.bytes_below(host, "")),
+        end.record_sizes(
+            max_of(&|host| view.bytes_below(host, TABLE_DIR)),
+            max_of(&|host| view.bytes_below(host, "")),
         );
         let written = |class| move |host| view.written(host, class);
         let layers = ["wal", "snapshot", "table"];
         let sum = |host| layers.iter().map(|class| view.written(host, class)).sum();
-        end.all(most(&written("table")), most(&written("wal")), most(&sum))
+        end.metrics(max_of(&written("table")), max_of(&written("wal")), max_of(&sum))
     }
 }
 
@@ -142,14 +142,14 @@ mod tests {
     #[test]
     fn batch_mean_and_byte_ratios_are_computed() {
         let mut check = Tables::default();
-        check.note(&StoreEvent::Batched { commands: 4, bytes: 9 });
-        check.note(&StoreEvent::Batched { commands: 5, bytes: 9 });
-        check.note(&StoreEvent::Encoded { raw: 850, body: 10 });
-        check.note(&StoreEvent::AppliedAfterClose { index: 3 });
-        check.note(&StoreEvent::BatchGivenUp { commands: 2 });
-        check.looked(7, 20);
-        check.looked(5, 30);
-        let all = check.all(40, 10, 1_700);
+        check.record(&StoreEvent::Batched { commands: 4, bytes: 9 });
+        check.record(&StoreEvent::Batched { commands: 5, bytes: 9 });
+        check.record(&StoreEvent::Encoded { raw: 850, body: 10 });
+        check.record(&StoreEvent::AppliedAfterClose { index: 3 });
+        check.record(&StoreEvent::BatchGivenUp { commands: 2 });
+        check.record_sizes(7, 20);
+        check.record_sizes(5, 30);
+        let all = check.metrics(40, 10, 1_700);
         assert_eq!(value(&all, "batch_mean"), Some(4_500));
         assert_eq!(value(&all, "log_ratio"), Some(85_000));
         assert_eq!(value(&all, "write_amplification"), Some(2_000));
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn metrics_without_data_are_absent() {
-        let all = Tables::default().all(0, 900, 900);
+        let all = Tables::default().metrics(0, 900, 900);
         let names: Vec<&str> = all.iter().map(|m| m.name).collect();
         assert_eq!(names, ["disk_used_max", "applied_after_close", "written_bytes"]);
     }

@@ -94,7 +94,7 @@ pub fn main(session: &Session) -> Result<i32, Error> {
     match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(Arguments { command: Some(command) }) => dispatch(session, command),
         Ok(Arguments { command: None }) => tour::tour(session, &tour::Tour::default()),
-        Err(error) => Ok(refuse(&error)),
+        Err(error) => Ok(report_clap_error(&error)),
     }
 }
 
@@ -136,7 +136,7 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
 
 /// Prints a clap error and returns the exit code. Help and version go to stdout and succeed;
 /// anything else is a usage error.
-fn refuse(error: &clap::Error) -> i32 {
+fn report_clap_error(error: &clap::Error) -> i32 {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             terminal::out(&error.render().to_string());

@@ -25,10 +25,10 @@ use kernel::session::Session;
 /// Runs the command line with the components in `registry`, and returns the exit code.
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
-    let served =
+    let child_result =
         kernel::serve_if_worker(&session).or_else(|| tune::compare::serve_if_child(&session));
-    let result = match served {
-        Some(served) => served.map(|()| exit::OK),
+    let result = match child_result {
+        Some(child_result) => child_result.map(|()| exit::OK),
         None => dispatch::main(&session),
     };
     result.unwrap_or_else(|error| {

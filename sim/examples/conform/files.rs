@@ -8,75 +8,84 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 
-use crate::say;
+use crate::print_result;
 
-pub fn ask() {
-    say("create a directory", fs::create_dir("a"));
-    say("create it again", fs::create_dir("a"));
-    say("create a directory without its parent", fs::create_dir("x/y"));
-    say("create a directory with its parents", fs::create_dir_all("a/b/c"));
+pub fn run() {
+    print_result("create a directory", fs::create_dir("a"));
+    print_result("create it again", fs::create_dir("a"));
+    print_result("create a directory without its parent", fs::create_dir("x/y"));
+    print_result("create a directory with its parents", fs::create_dir_all("a/b/c"));
     contents();
-    names();
+    links_and_renames();
     let mut listed: Vec<_> =
         fs::read_dir("a").unwrap().map(|entry| entry.unwrap().file_name()).collect();
     listed.sort();
     println!("directory entries: {listed:?}");
-    say("remove a non-empty directory", fs::remove_dir("a"));
-    say("remove it recursively", fs::remove_dir_all("a"));
-    say("open a removed file", File::open("a/one").map(drop));
+    print_result("remove a non-empty directory", fs::remove_dir("a"));
+    print_result("remove it recursively", fs::remove_dir_all("a"));
+    print_result("open a removed file", File::open("a/one").map(drop));
 }
 
 fn contents() {
-    say("write", fs::write("a/one", "hello"));
+    print_result("write", fs::write("a/one", "hello"));
     let mut file = OpenOptions::new().read(true).append(true).open("a/one").unwrap();
-    say("append", file.write(b" world"));
-    say("seek back", file.seek(SeekFrom::Start(6)));
+    print_result("append", file.write(b" world"));
+    print_result("seek back", file.seek(SeekFrom::Start(6)));
     let mut text = String::new();
-    say("read to the end", file.read_to_string(&mut text));
+    print_result("read to the end", file.read_to_string(&mut text));
     println!("read: {text:?}");
-    say("write at an offset", File::options().write(true).open("a/one").unwrap().write_at(b"J", 0));
-    say("read at an offset", {
+    print_result(
+        "write at an offset",
+        File::options().write(true).open("a/one").unwrap().write_at(b"J", 0),
+    );
+    print_result("read at an offset", {
         let mut two = [0; 2];
         file.read_at(&mut two, 0).map(|_| two)
     });
-    say("truncate", file.set_len(3));
-    say("extend", file.set_len(5));
-    say("content", fs::read("a/one"));
-    say("fsync", file.sync_all());
-    say("read a write-only file", File::create("a/two").unwrap().read(&mut [0; 1]));
-    say("create an existing file exclusively", File::create_new("a/two").map(drop));
-    let day = std::time::SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(86_400);
-    say("set mtime", file.set_modified(day));
-    say("get mtime", file.metadata().map(|data| data.mtime()));
-    say("lock", file.lock());
-    say(
+    print_result("truncate", file.set_len(3));
+    print_result("extend", file.set_len(5));
+    print_result("content", fs::read("a/one"));
+    print_result("fsync", file.sync_all());
+    print_result("read a write-only file", File::create("a/two").unwrap().read(&mut [0; 1]));
+    print_result("create an existing file exclusively", File::create_new("a/two").map(drop));
+    let mtime = std::time::SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(86_400);
+    print_result("set mtime", file.set_modified(mtime));
+    print_result("get mtime", file.metadata().map(|data| data.mtime()));
+    print_result("lock", file.lock());
+    print_result(
         "lock through another fd",
         File::open("a/one").unwrap().try_lock().map_err(std::io::Error::from),
     );
-    say("unlock", file.unlock());
-    say(
+    print_result("unlock", file.unlock());
+    print_result(
         "lock after the unlock",
         File::open("a/one").unwrap().try_lock().map_err(std::io::Error::from),
     );
 }
 
-fn names() {
-    say("rename over an existing file", fs::rename("a/one", "a/two"));
-    say("length", fs::metadata("a/two").map(|data| (data.len(), data.is_file(), data.nlink() > 0)));
-    say("symlink", symlink("two", "a/link"));
-    say("read the symlink", fs::read_link("a/link"));
-    say("read through the symlink", fs::read("a/link").map(|bytes| bytes.len()));
-    say("stat the symlink itself", fs::symlink_metadata("a/link").map(|data| data.is_symlink()));
-    say("hard link", fs::hard_link("a/two", "a/three"));
-    say("unlink the original name", fs::remove_file("a/two"));
-    say("read through the hard link", fs::read("a/three").map(|bytes| bytes.len()));
-    say("read through a dangling symlink", fs::read("a/link"));
-    say("set mode", fs::set_permissions("a/three", fs::Permissions::from_mode(0o600)));
-    say("get mode", fs::metadata("a/three").map(|data| data.permissions().mode() & 0o777));
-    say("rename a directory", fs::rename("a/b", "a/d"));
-    say("stat its subdirectory", fs::metadata("a/d/c").map(|data| data.is_dir()));
-    say("rename a directory into itself", fs::rename("a/d", "a/d/c/e"));
-    say(
+fn links_and_renames() {
+    print_result("rename over an existing file", fs::rename("a/one", "a/two"));
+    print_result(
+        "length",
+        fs::metadata("a/two").map(|data| (data.len(), data.is_file(), data.nlink() > 0)),
+    );
+    print_result("symlink", symlink("two", "a/link"));
+    print_result("read the symlink", fs::read_link("a/link"));
+    print_result("read through the symlink", fs::read("a/link").map(|bytes| bytes.len()));
+    print_result(
+        "stat the symlink itself",
+        fs::symlink_metadata("a/link").map(|data| data.is_symlink()),
+    );
+    print_result("hard link", fs::hard_link("a/two", "a/three"));
+    print_result("unlink the original name", fs::remove_file("a/two"));
+    print_result("read through the hard link", fs::read("a/three").map(|bytes| bytes.len()));
+    print_result("read through a dangling symlink", fs::read("a/link"));
+    print_result("set mode", fs::set_permissions("a/three", fs::Permissions::from_mode(0o600)));
+    print_result("get mode", fs::metadata("a/three").map(|data| data.permissions().mode() & 0o777));
+    print_result("rename a directory", fs::rename("a/b", "a/d"));
+    print_result("stat its subdirectory", fs::metadata("a/d/c").map(|data| data.is_dir()));
+    print_result("rename a directory into itself", fs::rename("a/d", "a/d/c/e"));
+    print_result(
         "unlink a directory",
         fs::remove_file("a/d").map_err(|_| std::io::ErrorKind::IsADirectory.into()),
     );

@@ -12,10 +12,10 @@ use std::fmt::Debug;
 
 /// Prints a labelled result. An error is printed as its kind and errno only, because its text comes
 /// from the library.
-fn say<T: Debug>(what: &str, outcome: std::io::Result<T>) {
+fn print_result<T: Debug>(label: &str, outcome: std::io::Result<T>) {
     match outcome {
-        Ok(value) => println!("{what}: {value:?}"),
-        Err(error) => println!("{what}: {:?} {:?}", error.kind(), error.raw_os_error()),
+        Ok(value) => println!("{label}: {value:?}"),
+        Err(error) => println!("{label}: {:?} {:?}", error.kind(), error.raw_os_error()),
     }
 }
 
@@ -26,8 +26,8 @@ fn main() {
         Some(role) => return processes::child(role),
         None => {}
     }
-    files::ask();
-    threads::ask();
-    network::ask();
-    processes::ask();
+    files::run();
+    threads::run();
+    network::run();
+    processes::run();
 }

@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::say;
+use crate::print_result;
 
 /// The main function of a child process.
 pub fn child(role: &str) {
@@ -24,32 +24,36 @@ pub fn child(role: &str) {
     }
 }
 
-fn helper(role: &str) -> Command {
+fn child_command(role: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.arg(role);
     command
 }
 
-pub fn ask() {
-    let mut upper = helper("upper").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+pub fn run() {
+    let mut upper =
+        child_command("upper").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     upper.stdin.take().unwrap().write_all(b"loud").unwrap();
-    say(
+    print_result(
         "pipe through a child",
         upper.wait_with_output().map(|out| String::from_utf8(out.stdout).unwrap()),
     );
-    say("exit code", helper("three").status().map(|status| status.code()));
-    say(
+    print_result("exit code", child_command("three").status().map(|status| status.code()));
+    print_result(
         "termination signal",
-        helper("abort").stderr(Stdio::null()).status().map(|status| status.signal()),
+        child_command("abort").stderr(Stdio::null()).status().map(|status| status.signal()),
     );
-    let mut long = helper("long").spawn().unwrap();
-    say("try_wait on a running child", long.try_wait());
-    say("kill the child", long.kill());
-    say("wait for the killed child", long.wait().map(|status| status.signal()));
-    say("no such program", Command::new("./none").status());
+    let mut sleeper = child_command("long").spawn().unwrap();
+    print_result("try_wait on a running child", sleeper.try_wait());
+    print_result("kill the child", sleeper.kill());
+    print_result("wait for the killed child", sleeper.wait().map(|status| status.signal()));
+    print_result("no such program", Command::new("./none").status());
     let shell = Command::new("sh").args(["-c", "echo $((6 * 7)); exit 1"]).output();
-    say("a shell", shell.map(|out| (String::from_utf8(out.stdout).unwrap(), out.status.code())));
+    print_result(
+        "a shell",
+        shell.map(|out| (String::from_utf8(out.stdout).unwrap(), out.status.code())),
+    );
     let pipe = Command::new("sh").args(["-c", "mkfifo p; echo in > p & cat p; rm p"]).output();
-    say("a FIFO", pipe.map(|out| String::from_utf8(out.stdout).unwrap()));
+    print_result("a FIFO", pipe.map(|out| String::from_utf8(out.stdout).unwrap()));
     println!("the CPU count is available: {}", std::thread::available_parallelism().is_ok());
 }

@@ -8,18 +8,18 @@ use std::sync::{Arc, Barrier, Condvar, Mutex, RwLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-pub fn ask() {
+pub fn run() {
     let sum = Arc::new(Mutex::new(0));
-    let gate = Arc::new(Barrier::new(4));
+    let barrier = Arc::new(Barrier::new(4));
     let threads: Vec<_> = (0..4)
         .map(|n| {
             let sum = sum.clone();
-            let gate = gate.clone();
+            let barrier = barrier.clone();
             thread::spawn(move || {
                 for _ in 0..1000 {
                     *sum.lock().unwrap() += n;
                 }
-                gate.wait().is_leader()
+                barrier.wait().is_leader()
             })
         })
         .collect();
@@ -36,8 +36,9 @@ pub fn ask() {
     let waited = pair.1.wait_while(pair.0.lock().unwrap(), |ready| !*ready).map(|ready| *ready);
     println!("woken: {:?}", waited.unwrap());
     waker.join().unwrap();
-    let patient = pair.1.wait_timeout(pair.0.lock().unwrap(), Duration::from_millis(10)).unwrap();
-    println!("the wait timed out: {}", patient.1.timed_out());
+    let timed_wait =
+        pair.1.wait_timeout(pair.0.lock().unwrap(), Duration::from_millis(10)).unwrap();
+    println!("the wait timed out: {}", timed_wait.1.timed_out());
 
     let shared = Arc::new(RwLock::new(vec![1]));
     let one = shared.read().unwrap();
@@ -52,7 +53,7 @@ pub fn ask() {
     );
 
     let began = Instant::now();
-    let day = SystemTime::now();
+    let wall_clock = SystemTime::now();
     thread::sleep(Duration::from_millis(30));
     let slept = began.elapsed();
     println!(
@@ -60,7 +61,7 @@ pub fn ask() {
         slept >= Duration::from_millis(30),
         slept.as_secs() < 5
     );
-    println!("the wall clock advances: {}", SystemTime::now() > day);
+    println!("the wall clock advances: {}", SystemTime::now() > wall_clock);
     thread::park_timeout(Duration::from_millis(5));
     println!("parked");
 }
@@ -68,10 +69,10 @@ pub fn ask() {
 /// Makes one thread spin on a flag, which the main thread sets after a sleep.
 pub fn spin() {
     let done = Arc::new(AtomicBool::new(false));
-    let seen = done.clone();
-    let waits = thread::spawn(move || while !seen.load(SeqCst) {});
+    let flag = done.clone();
+    let spinner = thread::spawn(move || while !flag.load(SeqCst) {});
     thread::sleep(Duration::from_millis(1));
     done.store(true, SeqCst);
-    waits.join().unwrap();
+    spinner.join().unwrap();
     println!("seen");
 }

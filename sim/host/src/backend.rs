@@ -35,7 +35,7 @@ pub type ClaimId = u64;
 pub type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 
 /// State that survives a process restart in the host's memory.
-pub type Remains = Box<dyn Any + Send>;
+pub type RetainedState = Box<dyn Any + Send>;
 
 /// An I/O class, which labels the purpose of an operation. Devices share their time fairly between
 /// classes, and faults can target a class.
@@ -156,7 +156,7 @@ pub enum Done {
 }
 
 /// Extracts the value of the expected [`Done`] variant, or returns an error for any other variant.
-macro_rules! answered {
+macro_rules! expect_done {
     ($done:expr, $kind:ident($($part:ident),+) => $answer:expr) => {
         match $done {
             $crate::backend::Done::$kind($($part),+) => Ok($answer),
@@ -167,7 +167,7 @@ macro_rules! answered {
         }
     };
 }
-pub(crate) use answered;
+pub(crate) use expect_done;
 
 /// A memory request, which completes immediately. Each variant's fields are the arguments of the
 /// corresponding handle method.
@@ -253,11 +253,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Records an event.
     fn emit(&self, event: &dyn Event);
     /// Stores a value in the host's memory for the next boot. A power loss discards it.
-    fn leave(&self, remains: Remains) {
-        drop(remains);
+    fn leave(&self, state: RetainedState) {
+        drop(state);
     }
     /// Takes the value that the previous boot stored with [`Backend::leave`].
-    fn inherit(&self) -> Option<Remains> {
+    fn inherit(&self) -> Option<RetainedState> {
         None
     }
     /// Returns whether the named injected bug is enabled.
@@ -265,74 +265,74 @@ pub trait Backend: Send + Sync + 'static {
 }
 
 /// The state of an operation's future.
-enum Progress {
-    Fresh(Op),
+enum OpState {
+    NotSubmitted(Op),
     Submitted(Ticket),
-    Over,
+    Completed,
 }
 
-impl Progress {
+impl OpState {
     #[inline]
     fn poll(&mut self, backend: &dyn Backend, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        let ticket = match std::mem::replace(self, Progress::Over) {
-            Progress::Fresh(op) => backend.submit(op),
-            Progress::Submitted(ticket) => ticket,
-            Progress::Over => panic!("polled after completion"),
+        let ticket = match std::mem::replace(self, OpState::Completed) {
+            OpState::NotSubmitted(op) => backend.submit(op),
+            OpState::Submitted(ticket) => ticket,
+            OpState::Completed => panic!("polled after completion"),
         };
         let outcome = backend.poll(ticket, cx);
         if outcome.is_pending() {
-            *self = Progress::Submitted(ticket);
+            *self = OpState::Submitted(ticket);
         }
         outcome
     }
 
     #[inline]
     fn forget(&self, backend: &dyn Backend) {
-        if let Progress::Submitted(ticket) = self {
+        if let OpState::Submitted(ticket) = self {
             backend.forget(*ticket);
         }
     }
 }
 
 /// An operation in flight. Dropping it forgets the ticket.
-pub struct OpFuture(Arc<dyn Backend>, Progress);
+pub struct OpFuture(Arc<dyn Backend>, OpState);
 
 impl OpFuture {
     /// Creates a future that submits `op` on its first poll. A future that is never polled has no
     /// effect.
     #[inline]
     pub fn new(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
-        OpFuture(backend, Progress::Fresh(op))
+        OpFuture(backend, OpState::NotSubmitted(op))
     }
 
     /// Submits `op` immediately. Use this when the order of submission matters.
     #[inline]
     pub fn started(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
         let ticket = backend.submit(op);
-        OpFuture(backend, Progress::Submitted(ticket))
+        OpFuture(backend, OpState::Submitted(ticket))
     }
 }
 
 /// Like [`OpFuture`], but borrows the backend, which saves two atomic operations.
-pub(crate) struct Asked<'a>(&'a Arc<dyn Backend>, Progress);
+pub(crate) struct BorrowedOpFuture<'a>(&'a Arc<dyn Backend>, OpState);
 
 /// Returns a future that submits `op` on its first poll.
 #[inline]
-pub(crate) fn ask(backend: &Arc<dyn Backend>, op: Op) -> Asked<'_> {
-    Asked(backend, Progress::Fresh(op))
+pub(crate) fn request(backend: &Arc<dyn Backend>, op: Op) -> BorrowedOpFuture<'_> {
+    BorrowedOpFuture(backend, OpState::NotSubmitted(op))
 }
 
 /// Submits a read that bypasses the page cache.
-pub(crate) fn ask_direct_read(
+pub(crate) fn request_direct_read(
     backend: &Arc<dyn Backend>,
     file: FileId,
     offset: u64,
     len: u64,
-) -> Asked<'_> {
-    Asked(backend, Progress::Submitted(backend.submit_direct_read(file, offset, len)))
+) -> BorrowedOpFuture<'_> {
+    BorrowedOpFuture(backend, OpState::Submitted(backend.submit_direct_read(file, offset, len)))
 }
 
-macro_rules! in_flight {
+macro_rules! impl_op_future {
     ($($future:ty),*) => {$(
         impl Future for $future {
             type Output = io::Result<Done>;
@@ -353,4 +353,8 @@ macro_rules! in_flight {
     )*};
 }
 
-in_flight!(OpFuture, Asked<'_>);
+impl_op_future!(OpFuture, BorrowedOpFuture<'_>);
+
+// Released names.
+#[doc(hidden)]
+pub use self::RetainedState as Remains;

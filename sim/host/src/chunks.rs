@@ -80,20 +80,20 @@ impl Chunks {
         );
         let mut out = Chunks::new();
         let mut skip = from;
-        let mut left = len;
+        let mut remaining = len;
         for part in self.parts() {
-            let here = part.len() as u64;
-            if skip >= here {
-                skip -= here;
+            let part_len = part.len() as u64;
+            if skip >= part_len {
+                skip -= part_len;
                 continue;
             }
-            if left == 0 {
+            if remaining == 0 {
                 break;
             }
-            let take = left.min(here - skip);
+            let take = remaining.min(part_len - skip);
             out.push(part.slice(skip as usize..(skip + take) as usize));
             skip = 0;
-            left -= take;
+            remaining -= take;
         }
         out
     }

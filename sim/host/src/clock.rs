@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::backend::{Backend, Op, OpFuture, ask};
+use crate::backend::{Backend, Op, OpFuture, request};
 
 /// A point on a host's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -63,9 +63,9 @@ impl Wall {
         let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
         let day = day - (365 * year + year / 4 - year / 100);
         let month = (5 * day + 2) / 153;
-        let of_month = day - (153 * month + 2) / 5 + 1;
+        let day_of_month = day - (153 * month + 2) / 5 + 1;
         let month = if month < 10 { month + 3 } else { month - 9 };
-        (year + era * 400 + u64::from(month <= 2), month, of_month)
+        (year + era * 400 + u64::from(month <= 2), month, day_of_month)
     }
 }
 
@@ -96,7 +96,7 @@ impl Clock {
     /// Sleeps until at least `until`.
     pub async fn sleep_until(&self, until: Mono) {
         if until > self.now() {
-            let _ = ask(&self.backend, Op::Sleep { until }).await;
+            let _ = request(&self.backend, Op::Sleep { until }).await;
         }
     }
 
@@ -108,7 +108,7 @@ impl Clock {
     /// Runs `work` with a timeout. If `span` elapses first, drops `work` and returns `None`.
     pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
-        let sleep = ask(&self.backend, Op::Sleep { until: self.now() + span });
+        let sleep = request(&self.backend, Op::Sleep { until: self.now() + span });
         let mut sleep = std::pin::pin!(sleep);
         std::future::poll_fn(|cx| {
             if let Poll::Ready(out) = work.as_mut().poll(cx) {
@@ -121,7 +121,7 @@ impl Clock {
 
     /// Creates an alarm that is not set.
     pub fn alarm(&self) -> Alarm {
-        Alarm { backend: self.backend.clone(), wanted: Mono::NEVER, armed: None }
+        Alarm { backend: self.backend.clone(), deadline: Mono::NEVER, armed: None }
     }
 }
 
@@ -129,7 +129,7 @@ impl Clock {
 /// deadline, and then sleeps again.
 pub struct Alarm {
     backend: Arc<dyn Backend>,
-    wanted: Mono,
+    deadline: Mono,
     armed: Option<(Mono, OpFuture)>,
 }
 
@@ -137,7 +137,7 @@ impl Alarm {
     /// Sets the alarm to fire at `when`, replacing any previous deadline.
     #[inline]
     pub fn set(&mut self, when: Mono) {
-        self.wanted = when;
+        self.deadline = when;
         if self.armed.as_ref().is_some_and(|(at, _)| when < *at) {
             self.armed = None;
         }
@@ -152,14 +152,14 @@ impl Alarm {
     #[inline]
     pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            if self.wanted == Mono::NEVER {
+            if self.deadline == Mono::NEVER {
                 return Poll::Pending;
             }
-            if self.backend.now() >= self.wanted {
-                self.wanted = Mono::NEVER;
+            if self.backend.now() >= self.deadline {
+                self.deadline = Mono::NEVER;
                 return Poll::Ready(());
             }
-            let until = self.wanted;
+            let until = self.deadline;
             let (_, sleep) = self.armed.get_or_insert_with(|| {
                 (until, OpFuture::new(self.backend.clone(), Op::Sleep { until }))
             });
@@ -182,11 +182,11 @@ mod tests {
 
     #[test]
     fn dates_match_the_calendar() {
-        let of = |day: u64| Wall(day * 86_400_000_000_000 + 86_399_999_999_999).date();
-        assert_eq!(of(0), (1970, 1, 1));
-        assert_eq!(of(11_016), (2000, 2, 29));
-        assert_eq!(of(20_453), (2025, 12, 31));
-        assert_eq!(of(20_454), (2026, 1, 1));
+        let date_of = |day: u64| Wall(day * 86_400_000_000_000 + 86_399_999_999_999).date();
+        assert_eq!(date_of(0), (1970, 1, 1));
+        assert_eq!(date_of(11_016), (2000, 2, 29));
+        assert_eq!(date_of(20_453), (2025, 12, 31));
+        assert_eq!(date_of(20_454), (2026, 1, 1));
         assert_eq!(Wall(u64::MAX).date(), (2554, 7, 21));
     }
 }

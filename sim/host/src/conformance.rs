@@ -12,11 +12,11 @@
 //! Not covered: performance, and durability across a power loss, which is tested on the disk model.
 
 mod disk;
-mod life;
+mod lifecycle;
 mod memory;
 mod net;
-mod silence;
 mod time;
+mod timeouts;
 
 use std::future::Future;
 use std::io;
@@ -45,7 +45,7 @@ pub trait Bench: Send + Sync + 'static {
     fn ask_stop(&self, name: &str);
     /// Returns a link from `n1` to a port on `n2` that can be partitioned. If the bench does not
     /// support partitions, it returns `None`, and cases that need one are skipped.
-    fn way(&self, _port: u16) -> Option<Arc<dyn Way>> {
+    fn way(&self, _port: u16) -> Option<Arc<dyn PartitionableLink>> {
         None
     }
     /// The maximum time by which a sleep may overrun on an idle host.
@@ -56,7 +56,7 @@ pub trait Bench: Send + Sync + 'static {
 
 /// A network link between two hosts. While partitioned, it silently drops everything that `n1`
 /// sends.
-pub trait Way: Send + Sync + 'static {
+pub trait PartitionableLink: Send + Sync + 'static {
     /// The address that `n1` connects to in order to use this link.
     fn addr(&self) -> Addr;
     /// Partitions the link if `cut` is true, and heals it otherwise.
@@ -69,7 +69,7 @@ pub const HOLD_KIND: &str = "conformance_hold";
 pub const HOLD: Duration = Duration::from_millis(20);
 
 /// How long a case waits for an expected event.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -104,51 +104,51 @@ macro_rules! cases {
 
 cases! {
     disk::append_sync_reopen,
-    disk::appends_get_offsets_of_their_own,
-    disk::write_at_takes_several_extents,
+    disk::concurrent_appends_get_distinct_offsets,
+    disk::write_at_writes_all_extents,
     disk::make_durable_stores_what_was_read,
     disk::holes_read_as_zero,
-    disk::a_read_is_short_at_the_end,
-    disk::truncate_cuts_and_extends,
+    disk::read_is_short_at_end_of_file,
+    disk::truncate_shrinks_and_extends,
     disk::open_modes,
     disk::rename_replaces_its_target,
-    disk::a_folder_is_renamed_with_all_in_it,
-    disk::remove_spares_open_handles,
-    disk::list_is_sorted_and_keeps_to_the_prefix,
-    disk::a_locked_file_has_one_opener,
-    disk::a_common_lock_excludes_other_hosts,
-    disk::a_volume_is_a_folder_like_any_other,
-    disk::a_part_of_a_node_sees_its_own_files,
+    disk::directory_rename_moves_its_contents,
+    disk::removed_file_stays_readable_through_open_handles,
+    disk::list_is_sorted_and_filtered_by_prefix,
+    disk::file_lock_is_exclusive,
+    disk::lock_in_common_directory_excludes_other_hosts,
+    disk::volume_behaves_like_a_directory,
+    disk::scoped_host_sees_only_its_directory,
     net::frames_arrive_once_and_in_order,
     net::half_close_delivers_everything,
     net::abort_is_seen_as_a_reset,
-    net::a_full_window_makes_senders_wait,
-    net::a_dropped_recv_loses_nothing,
-    net::dialling_the_dead_ends_in_time,
-    net::an_address_has_one_listener,
-    silence::a_reset_before_it_is_accepted_keeps_nobody_waiting,
-    silence::a_cut_is_noticed_and_over_once_it_heals,
-    silence::a_peer_that_reads_nothing_is_given_up,
-    silence::a_peer_at_leisure_is_not_given_up,
-    net::datagrams_are_whole_and_never_wait,
+    net::full_window_blocks_senders,
+    net::dropped_recv_loses_no_frames,
+    net::connect_without_listener_fails_in_time,
+    net::address_has_at_most_one_listener,
+    timeouts::reset_before_accept_does_not_block_later_connections,
+    timeouts::partition_is_detected_and_reconnect_works_after_heal,
+    timeouts::peer_that_never_reads_times_out,
+    timeouts::idle_peer_does_not_time_out,
+    net::datagrams_are_intact_and_never_block,
     time::sleeps_are_never_early,
-    time::timers_go_by_the_time_awake,
+    time::timers_use_the_awake_clock,
     time::sleeps_end_in_order,
-    time::within_gives_up_in_time,
-    time::alarms_can_be_moved,
-    time::a_held_thread_polls_nobody_else,
-    time::a_blocked_thread_polls_nobody_else,
-    time::a_block_outlasts_a_run_in_it,
-    memory::claims_count_and_go,
-    memory::a_collection_leaves_what_is_claimed,
-    life::tasks_can_be_joined,
-    life::tasks_can_be_cancelled,
-    life::random_streams_differ,
-    life::stopping_is_told_and_remembered,
-    life::a_new_boot_keeps_the_disk_and_nothing_else,
-    disk::a_lock_ends_with_its_boot,
-    memory::claims_of_an_ended_boot_do_nothing,
-    life::a_panic_stays_in_its_host,
+    time::within_times_out_on_time,
+    time::alarms_can_be_rescheduled,
+    time::run_excludes_other_tasks,
+    time::block_excludes_other_tasks,
+    time::block_continues_after_nested_run,
+    memory::reservations_are_counted_and_released,
+    memory::collection_preserves_reservations,
+    lifecycle::tasks_can_be_joined,
+    lifecycle::tasks_can_be_cancelled,
+    lifecycle::random_streams_differ,
+    lifecycle::stop_request_reaches_current_and_later_waiters,
+    lifecycle::reboot_preserves_only_the_disk,
+    disk::lock_is_released_on_reboot,
+    memory::reservations_from_old_boot_have_no_effect,
+    lifecycle::panic_affects_only_its_host,
 }
 
 /// Fails the case with a message unless the condition holds.
@@ -162,42 +162,46 @@ macro_rules! ensure {
 use ensure;
 
 /// Converts an I/O error into a case's failure message.
-trait Said<T> {
-    fn said(self, what: &str) -> Result<T, String>;
+trait ErrorContext<T> {
+    fn context(self, operation: &str) -> Result<T, String>;
 }
 
-impl<T> Said<T> for io::Result<T> {
-    fn said(self, what: &str) -> Result<T, String> {
-        self.map_err(|why| format!("{what}: {why} ({:?})", why.kind()))
+impl<T> ErrorContext<T> for io::Result<T> {
+    fn context(self, operation: &str) -> Result<T, String> {
+        self.map_err(|why| format!("{operation}: {why} ({:?})", why.kind()))
     }
 }
 
 /// The pending result of a task that was spawned on a host.
-struct Reply<T> {
-    what: &'static str,
-    answer: oneshot::Receiver<Result<T, String>>,
+struct TaskResult<T> {
+    task_name: &'static str,
+    receiver: oneshot::Receiver<Result<T, String>>,
 }
 
 /// Spawns a task on the host's `main` thread.
-fn ask<T: Send + 'static>(
+fn spawn_on<T: Send + 'static>(
     host: &Host,
-    what: &'static str,
+    task_name: &'static str,
     work: impl Future<Output = Result<T, String>> + Send + 'static,
-) -> Reply<T> {
-    let (tx, answer) = oneshot::channel();
-    host.thread("main").spawn(what, async move {
+) -> TaskResult<T> {
+    let (tx, receiver) = oneshot::channel();
+    host.thread("main").spawn(task_name, async move {
         let _ = tx.send(work.await);
     });
-    Reply { what, answer }
+    TaskResult { task_name, receiver }
 }
 
-impl<T> Reply<T> {
+impl<T> TaskResult<T> {
     /// Waits for the result. `clock` must belong to the caller's host.
     async fn get(self, clock: &Clock) -> Result<T, String> {
-        match clock.within(PATIENCE, self.answer).await {
-            Some(Ok(answer)) => answer,
-            Some(Err(_)) => Err(format!("{}: the task ended without a result", self.what)),
-            None => Err(format!("{}: no result within {PATIENCE:?}", self.what)),
+        match clock.within(TIMEOUT, self.receiver).await {
+            Some(Ok(result)) => result,
+            Some(Err(_)) => Err(format!("{}: the task ended without a result", self.task_name)),
+            None => Err(format!("{}: no result within {TIMEOUT:?}", self.task_name)),
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::PartitionableLink as Way;

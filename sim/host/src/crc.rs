@@ -11,38 +11,38 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 
 /// Shorter buffers are faster to checksum than to look up.
-const SHORTEST: usize = 8 << 10;
+const MIN_CACHED_LEN: usize = 8 << 10;
 /// The maximum total length of the cached buffers. A cached slice keeps its whole parent buffer
 /// alive until it is evicted.
-const KEPT_BYTES: usize = 32 << 20;
+const MAX_CACHED_BYTES: usize = 32 << 20;
 
 #[derive(Default)]
-struct Latest {
+struct ChecksumCache {
     /// Checksums by buffer address and length.
     sums: BTreeMap<(usize, usize), u32>,
-    kept: VecDeque<Bytes>,
+    buffers: VecDeque<Bytes>,
     bytes: usize,
 }
 
 thread_local! {
-    static LATEST: RefCell<Option<Latest>> = const { RefCell::new(None) };
+    static CACHE: RefCell<Option<ChecksumCache>> = const { RefCell::new(None) };
 }
 
-fn place(bytes: &Bytes) -> (usize, usize) {
+fn cache_key(bytes: &Bytes) -> (usize, usize) {
     (bytes.as_ptr().addr(), bytes.len())
 }
 
-impl Latest {
-    fn of(&mut self, bytes: &Bytes) -> u32 {
-        if let Some(sum) = self.sums.get(&place(bytes)) {
+impl ChecksumCache {
+    fn checksum(&mut self, bytes: &Bytes) -> u32 {
+        if let Some(sum) = self.sums.get(&cache_key(bytes)) {
             return *sum;
         }
         let sum = crc32fast::hash(bytes);
-        self.sums.insert(place(bytes), sum);
-        self.kept.push_back(bytes.clone());
+        self.sums.insert(cache_key(bytes), sum);
+        self.buffers.push_back(bytes.clone());
         self.bytes += bytes.len();
-        while let Some(old) = self.kept.pop_front_if(|_| self.bytes > KEPT_BYTES) {
-            self.sums.remove(&place(&old));
+        while let Some(old) = self.buffers.pop_front_if(|_| self.bytes > MAX_CACHED_BYTES) {
+            self.sums.remove(&cache_key(&old));
             self.bytes -= old.len();
         }
         sum
@@ -50,29 +50,33 @@ impl Latest {
 }
 
 /// Enables the checksum cache for the lifetime of the current thread.
-pub fn remember() {
-    LATEST.set(Some(Latest::default()));
+pub fn enable_cache() {
+    CACHE.set(Some(ChecksumCache::default()));
 }
 
-fn remembered(bytes: &Bytes) -> Option<u32> {
-    if bytes.len() < SHORTEST {
+fn cached_checksum(bytes: &Bytes) -> Option<u32> {
+    if bytes.len() < MIN_CACHED_LEN {
         return None;
     }
-    LATEST.with_borrow_mut(|latest| Some(latest.as_mut()?.of(bytes)))
+    CACHE.with_borrow_mut(|cache| Some(cache.as_mut()?.checksum(bytes)))
 }
 
 /// Returns the CRC-32 of `bytes`.
 pub fn of(bytes: &Bytes) -> u32 {
-    remembered(bytes).unwrap_or_else(|| crc32fast::hash(bytes))
+    cached_checksum(bytes).unwrap_or_else(|| crc32fast::hash(bytes))
 }
 
 /// Feeds `bytes` into the running checksum `sum`.
 pub fn add(sum: &mut Hasher, bytes: &Bytes) {
-    match remembered(bytes) {
-        Some(own) => sum.combine(&Hasher::new_with_initial_len(own, bytes.len() as u64)),
+    match cached_checksum(bytes) {
+        Some(cached) => sum.combine(&Hasher::new_with_initial_len(cached, bytes.len() as u64)),
         None => sum.update(bytes),
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::enable_cache as remember;
 
 #[cfg(test)]
 mod tests {
@@ -80,10 +84,10 @@ mod tests {
 
     #[test]
     fn cached_checksums_are_correct_despite_address_reuse() {
-        remember();
+        enable_cache();
         for round in 0..100 {
             let whole = Bytes::from(vec![round; 1 << 20]);
-            for bytes in [whole.clone(), whole.slice(..SHORTEST), whole.slice(1..9), whole] {
+            for bytes in [whole.clone(), whole.slice(..MIN_CACHED_LEN), whole.slice(1..9), whole] {
                 let mut sum = Hasher::new();
                 sum.update(b"head");
                 add(&mut sum, &bytes);
@@ -91,7 +95,12 @@ mod tests {
                 assert_eq!(of(&bytes), crc32fast::hash(&bytes));
             }
         }
-        let kept = LATEST.with_borrow(|latest| latest.as_ref().map(|latest| latest.bytes));
-        assert!(kept.is_some_and(|kept| (KEPT_BYTES / 2..=KEPT_BYTES).contains(&kept)), "{kept:?}");
+        let cached_bytes = CACHE.with_borrow(|cache| cache.as_ref().map(|cache| cache.bytes));
+        assert!(
+            cached_bytes
+                .is_some_and(|cached_bytes| (MAX_CACHED_BYTES / 2..=MAX_CACHED_BYTES)
+                    .contains(&cached_bytes)),
+            "{cached_bytes:?}"
+        );
     }
 }

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use crate::Chunks;
 use crate::backend::{
-    Asked, Backend, Class, Done, FileId, Op, OpenMode, answered, ask, ask_direct_read,
+    Backend, BorrowedOpFuture, Class, Done, FileId, Op, OpenMode, expect_done, request,
+    request_direct_read,
 };
 
 /// The host's disk.
@@ -20,24 +21,24 @@ use crate::backend::{
 pub struct Disk {
     pub(crate) backend: Arc<dyn Backend>,
     /// The directory prefix of all file names.
-    pub(crate) folder: Arc<str>,
+    pub(crate) dir_prefix: Arc<str>,
 }
 
 impl Disk {
     /// Prepends the directory prefix to `path`.
-    fn whole(&self, path: &str) -> String {
+    fn full_path(&self, path: &str) -> String {
         // Keep an empty name empty, so that the backend rejects it.
-        if path.is_empty() { String::new() } else { format!("{}{path}", self.folder) }
+        if path.is_empty() { String::new() } else { format!("{}{path}", self.dir_prefix) }
     }
 
-    fn op(&self, op: Op) -> Asked<'_> {
-        ask(&self.backend, op)
+    fn op(&self, op: Op) -> BorrowedOpFuture<'_> {
+        request(&self.backend, op)
     }
 
     /// Opens a file. Fails with `NotFound` if `mode` requires an existing file and there is none.
     pub async fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
-        let done = self.op(Op::Open { path: self.whole(path), mode }).await?;
-        let inner = answered!(done, File(id) => Inner { backend: self.backend.clone(), id })?;
+        let done = self.op(Op::Open { path: self.full_path(path), mode }).await?;
+        let inner = expect_done!(done, File(id) => Inner { backend: self.backend.clone(), id })?;
         Ok(File { inner: Arc::new(inner) })
     }
 
@@ -51,25 +52,25 @@ impl Disk {
     /// directory atomically: after a power loss, either all of its files have moved or none have.
     /// `b/` must not contain any files.
     pub async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.op(Op::Rename { from: self.whole(from), to: self.whole(to) }).await.map(drop)
+        self.op(Op::Rename { from: self.full_path(from), to: self.full_path(to) }).await.map(drop)
     }
 
     /// Removes a file, or fails with `NotFound`. Open handles stay readable.
     pub async fn remove(&self, path: &str) -> io::Result<()> {
-        self.op(Op::Remove { path: self.whole(path) }).await.map(drop)
+        self.op(Op::Remove { path: self.full_path(path) }).await.map(drop)
     }
 
     /// Returns the sorted file names that start with `prefix`.
     pub async fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
-        let prefix = format!("{}{prefix}", self.folder);
-        let mut names = answered!(self.op(Op::List { prefix }).await?, Names(names) => names)?;
-        names.iter_mut().for_each(|name| drop(name.drain(..self.folder.len())));
+        let prefix = format!("{}{prefix}", self.dir_prefix);
+        let mut names = expect_done!(self.op(Op::List { prefix }).await?, Names(names) => names)?;
+        names.iter_mut().for_each(|name| drop(name.drain(..self.dir_prefix.len())));
         Ok(names)
     }
 
     /// Returns the free disk space in bytes.
     pub async fn space(&self) -> io::Result<u64> {
-        number(self.op(Op::Space).await?)
+        expect_number(self.op(Op::Space).await?)
     }
 }
 
@@ -91,13 +92,13 @@ pub struct File {
 }
 
 impl File {
-    fn op(&self, op: Op) -> Asked<'_> {
-        ask(&self.inner.backend, op)
+    fn op(&self, op: Op) -> BorrowedOpFuture<'_> {
+        request(&self.inner.backend, op)
     }
 
     /// Appends and returns the offset at which `data` begins.
     pub async fn append(&self, class: Class, data: Chunks) -> io::Result<u64> {
-        number(self.op(Op::Append { file: self.inner.id, data, class }).await?)
+        expect_number(self.op(Op::Append { file: self.inner.id, data, class }).await?)
     }
 
     /// Writes several extents (offset, data) as one operation.
@@ -108,7 +109,7 @@ impl File {
     /// Reads up to `len` bytes at `offset`. Returns fewer at the end of the file.
     pub async fn read_at(&self, offset: u64, len: u64) -> io::Result<Chunks> {
         let read = Op::ReadAt { file: self.inner.id, offset, len };
-        answered!(self.op(read).await?, Data(data) => data)
+        expect_done!(self.op(read).await?, Data(data) => data)
     }
 
     /// Makes the file's contents durable (fsync). Use [`Disk::sync_dir`] for its directory entry.
@@ -130,8 +131,8 @@ impl File {
         if len == 0 {
             return Ok(());
         }
-        let stored = ask_direct_read(&self.inner.backend, self.inner.id, offset, len).await?;
-        let intact = common_prefix(tail, &answered!(stored, Data(data) => data)?);
+        let stored = request_direct_read(&self.inner.backend, self.inner.id, offset, len).await?;
+        let intact = common_prefix(tail, &expect_done!(stored, Data(data) => data)?);
         if intact == len {
             return Ok(());
         }
@@ -146,7 +147,7 @@ impl File {
 
     /// Length in bytes.
     pub async fn len(&self) -> io::Result<u64> {
-        number(self.op(Op::Len { file: self.inner.id }).await?)
+        expect_number(self.op(Op::Len { file: self.inner.id }).await?)
     }
 
     /// Returns whether the file is empty.
@@ -170,6 +171,6 @@ fn common_prefix(a: &Chunks, b: &Chunks) -> u64 {
     a.iter().zip(&b).take_while(|(a, b)| a == b).count() as u64
 }
 
-fn number(done: Done) -> io::Result<u64> {
-    answered!(done, Number(n) => n)
+fn expect_number(done: Done) -> io::Result<u64> {
+    expect_done!(done, Number(n) => n)
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::settings::{Field, Settings, nearest};
-use crate::text::Places;
+use crate::text::LineIndex;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -52,17 +52,17 @@ impl Doc {
             return Err(problem(file.to_string(), size));
         }
         // The parser recurses on brackets, so check the nesting depth first.
-        let places = Places::new(file, text);
-        if let Some(at) = too_deep(text) {
-            return Err(problem(places.of(at), format!("nested deeper than {DEPTH_MAX}")));
+        let lines = LineIndex::new(file, text);
+        if let Some(at) = find_excess_nesting(text) {
+            return Err(problem(lines.locate(at), format!("nested deeper than {DEPTH_MAX}")));
         }
         let table = DeTable::parse(text).map_err(|e| {
             let at = e.span().map_or(0, |s| s.start);
-            problem(places.of(at), e.message().to_string())
+            problem(lines.locate(at), e.message().to_string())
         })?;
-        let mut walk = Walk { places, doc: Doc::default(), problems: Vec::new() };
-        walk.table(prefix, table.get_ref(), 0);
-        if walk.problems.is_empty() { Ok(walk.doc) } else { Err(walk.problems) }
+        let mut flattener = Flattener { lines, doc: Doc::default(), problems: Vec::new() };
+        flattener.table(prefix, table.get_ref(), 0);
+        if flattener.problems.is_empty() { Ok(flattener.doc) } else { Err(flattener.problems) }
     }
 
     /// Adds all keys of `other`, overwriting existing ones.
@@ -73,9 +73,9 @@ impl Doc {
 
     /// Removes a key, or a table and everything in it.
     pub fn forget(&mut self, path: &str) {
-        let below = format!("{path}.");
-        self.items.retain(|key, _| key != path && !key.starts_with(&below));
-        self.tables.retain(|key, _| key != path && !key.starts_with(&below));
+        let prefix = format!("{path}.");
+        self.items.retain(|key, _| key != path && !key.starts_with(&prefix));
+        self.tables.retain(|key, _| key != path && !key.starts_with(&prefix));
     }
 
     /// Uses `other` as a fallback: copies each of its tables that this document lacks. A table that
@@ -126,8 +126,8 @@ impl Doc {
             .items
             .iter()
             .filter_map(|(key, item)| Some((key.strip_prefix(&prefix)?.to_string(), item.clone())));
-        let raised: Vec<_> = below.collect();
-        self.items.extend(raised);
+        let overrides: Vec<_> = below.collect();
+        self.items.extend(overrides);
     }
 
     /// The value of a key.
@@ -163,16 +163,16 @@ impl Doc {
     }
 
     /// Returns the source location of `key`, or else of its nearest enclosing table.
-    fn place_of(&self, key: &str) -> String {
-        let above = std::iter::successors(Some(key), |path| Some(path.rsplit_once('.')?.0));
+    fn location_of(&self, key: &str) -> String {
+        let ancestors = std::iter::successors(Some(key), |path| Some(path.rsplit_once('.')?.0));
         let place = |path| self.items.get(path).map(|i| &i.place).or_else(|| self.tables.get(path));
-        above.chain([""]).find_map(place).cloned().unwrap_or_default()
+        ancestors.chain([""]).find_map(place).cloned().unwrap_or_default()
     }
 }
 
 /// Returns the offset at which brackets nest deeper than `DEPTH_MAX`, if they do. Ignores strings
 /// and comments.
-fn too_deep(text: &str) -> Option<usize> {
+fn find_excess_nesting(text: &str) -> Option<usize> {
     let mut depth = 0usize;
     let mut in_string: Option<&str> = None;
     let mut i = 0;
@@ -195,9 +195,10 @@ fn too_deep(text: &str) -> Option<usize> {
         match bytes[i] {
             b'"' | b'\'' => {
                 let quote = if bytes[i] == b'"' { ("\"\"\"", "\"") } else { ("'''", "'") };
-                let mark = if rest.starts_with(quote.0.as_bytes()) { quote.0 } else { quote.1 };
-                in_string = Some(mark);
-                i += mark.len();
+                let delimiter =
+                    if rest.starts_with(quote.0.as_bytes()) { quote.0 } else { quote.1 };
+                in_string = Some(delimiter);
+                i += delimiter.len();
                 continue;
             }
             b'#' => {
@@ -218,16 +219,16 @@ fn too_deep(text: &str) -> Option<usize> {
     None
 }
 
-struct Walk<'a> {
-    places: Places<'a>,
+struct Flattener<'a> {
+    lines: LineIndex<'a>,
     doc: Doc,
     problems: Vec<Problem>,
 }
 
-impl Walk<'_> {
+impl Flattener<'_> {
     fn table(&mut self, path: &str, table: &DeTable<'_>, at: usize) {
-        let here = self.places.of(at);
-        self.doc.tables.insert(path.to_string(), here);
+        let location = self.lines.locate(at);
+        self.doc.tables.insert(path.to_string(), location);
         for (key, value) in table.iter() {
             let name = key.get_ref();
             let dotted = if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
@@ -239,7 +240,7 @@ impl Walk<'_> {
         let at = value.span().start;
         match value.get_ref() {
             DeValue::Table(table) => self.table(path, table, key_at),
-            DeValue::Array(array) if array.iter().any(|v| nests(v.get_ref())) => {
+            DeValue::Array(array) if array.iter().any(|v| is_nested(v.get_ref())) => {
                 for (i, element) in array.iter().enumerate() {
                     self.value(&format!("{path}.{i}"), element, element.span().start);
                 }
@@ -249,26 +250,26 @@ impl Walk<'_> {
                 for element in array.iter() {
                     match scalar(element.get_ref()) {
                         Some(text) => many.push(text),
-                        None => self.refuse(path, element.span().start, element.get_ref()),
+                        None => self.reject(path, element.span().start, element.get_ref()),
                     }
                 }
                 self.put(path, Value::Many(many), at);
             }
             other => match scalar(other) {
                 Some(text) => self.put(path, Value::One(text), at),
-                None => self.refuse(path, at, other),
+                None => self.reject(path, at, other),
             },
         }
     }
 
     fn put(&mut self, path: &str, value: Value, at: usize) {
-        let place = self.places.of(at);
+        let place = self.lines.locate(at);
         self.doc.items.insert(path.to_string(), Item { value, place });
     }
 
-    fn refuse(&mut self, path: &str, at: usize, value: &DeValue<'_>) {
+    fn reject(&mut self, path: &str, at: usize, value: &DeValue<'_>) {
         self.problems.push(Problem {
-            place: self.places.of(at),
+            place: self.lines.locate(at),
             key: path.to_string(),
             text: format!("a value of type {} is not supported here", value.type_str()),
         });
@@ -276,7 +277,7 @@ impl Walk<'_> {
 }
 
 /// Returns whether `value` is a table or an array. A list that contains one is flattened by index.
-fn nests(value: &DeValue<'_>) -> bool {
+fn is_nested(value: &DeValue<'_>) -> bool {
     value.is_table() || value.is_array()
 }
 
@@ -306,7 +307,7 @@ pub struct Reader<'a> {
     /// The document.
     pub doc: &'a Doc,
     expected: BTreeMap<String, Vec<String>>,
-    taken: BTreeSet<String>,
+    consumed: BTreeSet<String>,
     /// The errors found so far.
     pub problems: Vec<Problem>,
     /// The effective values of the settings read so far.
@@ -319,7 +320,7 @@ impl<'a> Reader<'a> {
         Reader {
             doc,
             expected: BTreeMap::new(),
-            taken: BTreeSet::new(),
+            consumed: BTreeSet::new(),
             problems: Vec::new(),
             effective: Vec::new(),
         }
@@ -327,7 +328,7 @@ impl<'a> Reader<'a> {
 
     /// Records an error at the location of `key`.
     pub fn problem(&mut self, key: &str, text: impl Into<String>) {
-        let place = self.doc.place_of(key);
+        let place = self.doc.location_of(key);
         self.problems.push(Problem { place, key: key.to_string(), text: text.into() });
     }
 
@@ -335,7 +336,7 @@ impl<'a> Reader<'a> {
     pub fn expect(&mut self, section: &str, name: &str) -> String {
         self.expected.entry(section.to_string()).or_default().push(name.to_string());
         let key = if section.is_empty() { name.to_string() } else { format!("{section}.{name}") };
-        self.taken.insert(key.clone());
+        self.consumed.insert(key.clone());
         key
     }
 
@@ -387,7 +388,7 @@ impl<'a> Reader<'a> {
         for field in fields {
             let key = self.expect(section, field.name);
             let key = format!("{key}{suffix}");
-            self.taken.insert(key.clone());
+            self.consumed.insert(key.clone());
             let Some(item) = self.doc.get(&key).cloned() else {
                 if !field.default.is_empty() {
                     let value = field.default.to_string();
@@ -427,25 +428,25 @@ impl<'a> Reader<'a> {
         let prefix = format!("{path}.");
         let keys: Vec<String> =
             self.doc.keys().filter(|k| k.starts_with(&prefix)).map(str::to_string).collect();
-        self.taken.extend(keys);
+        self.consumed.extend(keys);
         self.expect("", path);
     }
 
     /// Reports every key that was not read as unknown, and suggests the closest valid key.
     pub fn finish(&mut self) {
         let unknown: Vec<String> =
-            self.doc.keys().filter(|k| !self.taken.contains(*k)).map(str::to_string).collect();
-        let mut told = BTreeSet::new();
+            self.doc.keys().filter(|k| !self.consumed.contains(*k)).map(str::to_string).collect();
+        let mut reported = BTreeSet::new();
         for key in unknown {
             let (mut section, mut name) = key.rsplit_once('.').unwrap_or(("", &key));
-            let mut known = self.known(section);
+            let mut known = self.valid_keys(section);
             // If the section has no valid keys, the section name itself is misspelt. Report it only
             // once.
             while known.is_empty() && !section.is_empty() {
                 (section, name) = section.rsplit_once('.').unwrap_or(("", section));
-                known = self.known(section);
+                known = self.valid_keys(section);
             }
-            if !told.insert((section.to_string(), name.to_string())) {
+            if !reported.insert((section.to_string(), name.to_string())) {
                 continue;
             }
             let hint = match nearest(name, known.iter().map(String::as_str)) {
@@ -457,7 +458,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn known(&self, section: &str) -> Vec<String> {
+    fn valid_keys(&self, section: &str) -> Vec<String> {
         let mut known = self.expected.get(section).cloned().unwrap_or_default();
         let prefix = if section.is_empty() { String::new() } else { format!("{section}.") };
         for other in self.expected.keys().filter(|s| !s.is_empty()) {

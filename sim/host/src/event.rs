@@ -38,7 +38,7 @@ pub trait Event: Any + Debug {
     fn text(&self) -> String;
     /// Writes the fields that are hashed into the digest. They must not include addresses or
     /// wall-clock time.
-    fn facts(&self, facts: &mut Facts<'_>);
+    fn facts(&self, facts: &mut DigestWriter<'_>);
     /// The event's importance to a reader.
     fn weight(&self) -> Weight {
         Weight::Detail
@@ -54,13 +54,13 @@ pub trait Event: Any + Debug {
 }
 
 /// The buffer to which an event writes the fields that are hashed into the digest.
-pub struct Facts<'a>(&'a mut Vec<u8>);
+pub struct DigestWriter<'a>(&'a mut Vec<u8>);
 
-impl<'a> Facts<'a> {
+impl<'a> DigestWriter<'a> {
     /// Creates a writer that appends to `buffer`.
     #[inline]
-    pub fn new(buffer: &'a mut Vec<u8>) -> Facts<'a> {
-        Facts(buffer)
+    pub fn new(buffer: &'a mut Vec<u8>) -> DigestWriter<'a> {
+        DigestWriter(buffer)
     }
 
     /// Appends a number.
@@ -80,16 +80,16 @@ impl<'a> Facts<'a> {
 }
 
 /// A type of event field that can be hashed into the digest.
-pub trait Fact {
+pub trait DigestField {
     /// Appends the value to the digest input.
-    fn note(&self, facts: &mut Facts<'_>);
+    fn note(&self, facts: &mut DigestWriter<'_>);
 }
 
-macro_rules! note {
+macro_rules! impl_digest_field {
     ($($kind:ty),* => |$facts:ident, $it:ident| $how:expr) => {
-        $(impl Fact for $kind {
+        $(impl DigestField for $kind {
             #[inline]
-            fn note(&self, $facts: &mut Facts<'_>) {
+            fn note(&self, $facts: &mut DigestWriter<'_>) {
                 let $it = self;
                 $how;
             }
@@ -97,19 +97,19 @@ macro_rules! note {
     };
 }
 
-note!(bool, i16, i32, i64, u32 => |facts, it| facts.num(*it as u64));
-note!(u64 => |facts, it| facts.num(*it));
-note!(&'static str, String, Arc<str> => |facts, it| facts.word(it));
+impl_digest_field!(bool, i16, i32, i64, u32 => |facts, it| facts.num(*it as u64));
+impl_digest_field!(u64 => |facts, it| facts.num(*it));
+impl_digest_field!(&'static str, String, Arc<str> => |facts, it| facts.word(it));
 
 /// `None` is encoded as `u64::MAX`, which no actual value is expected to equal.
-impl Fact for Option<u64> {
-    fn note(&self, facts: &mut Facts<'_>) {
+impl DigestField for Option<u64> {
+    fn note(&self, facts: &mut DigestWriter<'_>) {
         self.unwrap_or(u64::MAX).note(facts);
     }
 }
 
-impl<T: Fact> Fact for Vec<T> {
-    fn note(&self, facts: &mut Facts<'_>) {
+impl<T: DigestField> DigestField for Vec<T> {
+    fn note(&self, facts: &mut DigestWriter<'_>) {
         self.iter().for_each(|one| one.note(facts));
     }
 }
@@ -177,7 +177,7 @@ macro_rules! events {
                 }
             }
 
-            fn facts(&self, facts: &mut $crate::Facts<'_>) {
+            fn facts(&self, facts: &mut $crate::DigestWriter<'_>) {
                 match self {
                     $( $event::$name $({ $($field),* })? => {
                         $($( $crate::events!(@note facts $field $($untold)?); )*)?
@@ -193,6 +193,6 @@ macro_rules! events {
             $($($more)*)?
         }
     };
-    (@note $facts:ident $field:ident) => { $crate::Fact::note($field, $facts) };
+    (@note $facts:ident $field:ident) => { $crate::DigestField::note($field, $facts) };
     (@note $facts:ident $field:ident untold) => {};
 }

@@ -52,7 +52,7 @@ pub use calibration::{Calibration, Job};
 pub use chunks::Chunks;
 pub use clock::{Alarm, Clock, Mono, Wall};
 pub use disk::{Disk, File, is_full};
-pub use event::{Event, Fact, Facts, Role, Weight};
+pub use event::{DigestField, DigestWriter, Event, Role, Weight};
 pub use lock::Mutex;
 pub use members::{Member, Members};
 #[doc(hidden)]
@@ -61,7 +61,7 @@ pub use memory::{Memory, Reservation};
 pub use net::{Addr, Conn, Listener, Net, Receiver, Sender};
 pub use plants::{Plant, joined};
 pub use rng::Rng;
-pub use thread::{Task, Thread, Until, Work};
+pub use thread::{CancelOnDrop, Task, Thread, Work};
 
 use backend::{Backend, Done, Op, OpFuture};
 
@@ -70,13 +70,13 @@ use backend::{Backend, Done, Op, OpFuture};
 pub struct Host {
     backend: Arc<dyn Backend>,
     /// The directory prefix of all file names.
-    folder: Arc<str>,
+    dir_prefix: Arc<str>,
 }
 
 impl Host {
     /// Wraps a backend. Backends call this once per boot.
     pub fn new(backend: Arc<dyn Backend>) -> Host {
-        Host { backend, folder: "".into() }
+        Host { backend, dir_prefix: "".into() }
     }
 
     /// Returns a handle to the same host whose file names are relative to the directory `folder`,
@@ -84,7 +84,10 @@ impl Host {
     /// resources are shared.
     pub fn below(&self, folder: &str) -> Host {
         debug_assert!(folder.ends_with('/'));
-        Host { backend: self.backend.clone(), folder: format!("{}{folder}", self.folder).into() }
+        Host {
+            backend: self.backend.clone(),
+            dir_prefix: format!("{}{folder}", self.dir_prefix).into(),
+        }
     }
 
     /// The host's name, which peers use to connect to it (`n3`).
@@ -104,7 +107,7 @@ impl Host {
 
     /// The host's disk: a flat namespace of files, whose names may contain `/`.
     pub fn disk(&self) -> Disk {
-        Disk { backend: self.backend.clone(), folder: self.folder.clone() }
+        Disk { backend: self.backend.clone(), dir_prefix: self.dir_prefix.clone() }
     }
 
     /// The host's clocks.
@@ -144,8 +147,8 @@ impl Host {
     /// Stores a value in the host's memory for the next boot, in the way that the page cache
     /// survives a process restart. This also works while the current boot is ending. The real
     /// backend drops the value, because the operating system provides such caching there.
-    pub fn leave<T: Any + Send>(&self, remains: T) {
-        self.backend.leave(Box::new(remains));
+    pub fn leave<T: Any + Send>(&self, state: T) {
+        self.backend.leave(Box::new(state));
     }
 
     /// Takes the value that the previous boot stored with [`Host::leave`], unless the host has lost
@@ -163,3 +166,11 @@ impl Host {
         OpFuture::new(self.backend.clone(), op)
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::CancelOnDrop as Until;
+#[doc(hidden)]
+pub use self::DigestField as Fact;
+#[doc(hidden)]
+pub use self::DigestWriter as Facts;

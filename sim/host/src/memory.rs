@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::backend::{Backend, ClaimId, MemoryOp, Op, ask};
+use crate::backend::{Backend, ClaimId, MemoryOp, Op, request};
 
 /// A host's memory accounting. Cheap to clone.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Memory {
     /// Runs a full, compacting garbage collection, which pauses all threads of the host. Does
     /// nothing if the host has no garbage collector.
     pub async fn collect(&self) {
-        let _ = ask(&self.backend, Op::Collect).await;
+        let _ = request(&self.backend, Op::Collect).await;
     }
 }
 

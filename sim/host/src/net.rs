@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use crate::Chunks;
 use crate::backend::{
-    Backend, Class, Close, ConnId, Done, ListenerId, Op, OpFuture, Style, TrySendError, answered,
-    ask,
+    Backend, Class, Close, ConnId, Done, ListenerId, Op, OpFuture, Style, TrySendError,
+    expect_done, request,
 };
 
 /// An address to connect to or listen on: `n3:7000` in simulation, or `127.0.0.1:7000` on a real
@@ -42,20 +42,20 @@ impl Net {
     /// Listens on `addr`. Fails with `AddrInUse` if it already has a listener.
     pub async fn listen(&self, addr: &Addr) -> io::Result<Listener> {
         let listen = Op::Listen { addr: addr.clone() };
-        let done = ask(&self.backend, listen).await?;
-        answered!(done, Number(id) => Listener { backend: self.backend.clone(), id })
+        let done = request(&self.backend, listen).await?;
+        expect_done!(done, Number(id) => Listener { backend: self.backend.clone(), id })
     }
 
     /// Connects to `addr`. Fails with `TimedOut` after `within`, or with `ConnectionRefused` if the
     /// host is up but has no listener.
     pub async fn dial(&self, addr: &Addr, within: Duration, style: Style) -> io::Result<Conn> {
         let op = Op::Dial { addr: addr.clone(), within, style };
-        conn(&self.backend, ask(&self.backend, op).await?)
+        conn(&self.backend, request(&self.backend, op).await?)
     }
 }
 
 fn conn(backend: &Arc<dyn Backend>, done: Done) -> io::Result<Conn> {
-    answered!(done, Conn(id, peer) => Conn {
+    expect_done!(done, Conn(id, peer) => Conn {
         peer,
         tx: Sender { backend: backend.clone(), id, closed: false },
         rx: Receiver { backend: backend.clone(), id },
@@ -72,7 +72,7 @@ impl Listener {
     /// Waits for the next incoming connection.
     pub async fn accept(&self) -> io::Result<Conn> {
         let op = Op::Accept { listener: self.id };
-        conn(&self.backend, ask(&self.backend, op).await?)
+        conn(&self.backend, request(&self.backend, op).await?)
     }
 
     /// Stops listening immediately, even while an `accept` is pending.
@@ -173,8 +173,8 @@ impl Receiver {
     /// Receives the next message. Returns `None` after a graceful close, and an error after a
     /// reset.
     pub async fn recv(&mut self) -> io::Result<Option<Chunks>> {
-        let done = ask(&self.backend, Op::Recv { conn: self.id }).await?;
-        answered!(done, Frame(frame) => frame)
+        let done = request(&self.backend, Op::Recv { conn: self.id }).await?;
+        expect_done!(done, Frame(frame) => frame)
     }
 }
 

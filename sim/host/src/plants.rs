@@ -11,13 +11,13 @@ pub struct Plant(pub &'static str);
 /// Concatenates two lists of injected bugs. `N` must be their combined length.
 pub const fn joined<const N: usize>(
     first: &[(&'static str, &'static str)],
-    then: &[(&'static str, &'static str)],
+    second: &[(&'static str, &'static str)],
 ) -> [(&'static str, &'static str); N] {
-    assert!(first.len() + then.len() == N);
+    assert!(first.len() + second.len() == N);
     let mut all = [("", ""); N];
     let mut at = 0;
     while at < N {
-        all[at] = if at < first.len() { first[at] } else { then[at - first.len()] };
+        all[at] = if at < first.len() { first[at] } else { second[at - first.len()] };
         at += 1;
     }
     all

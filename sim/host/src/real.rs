@@ -51,22 +51,22 @@ use builder::Limits;
 pub use builder::{Bounds, Builder};
 use clock::Clocks;
 use disk::Files;
-use memory::Claims;
+use memory::Reservations;
 use net::Sockets;
 use threads::Threads;
 
 /// How long `shutdown` waits for running jobs, and then again for file operations in progress.
-const LAST_JOBS: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum interval between identical, consecutive log lines of timeline events.
-const AGAIN: Duration = Duration::from_secs(60);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An operation in progress.
-type Running = Pin<Box<dyn Future<Output = io::Result<Done>> + Send>>;
+type RunningOp = Pin<Box<dyn Future<Output = io::Result<Done>> + Send>>;
 
 /// The state of a submitted operation.
-enum Step {
+enum OpStatus {
     Ready(io::Result<Done>),
-    Running(Running),
+    Running(RunningOp),
     /// A task is blocking its thread. It only has to be woken when the boot ends.
     Blocked,
 }
@@ -78,33 +78,33 @@ pub struct Machine {
 }
 
 impl Machine {
-    fn boot(mut described: Builder) -> io::Result<Machine> {
+    fn boot(mut builder: Builder) -> io::Result<Machine> {
         if let Some(descriptors) = getrlimit(Resource::Nofile).current {
-            let share = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
-            described.limits.connections = described.limits.connections.min(share.max(1));
+            let fd_budget = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
+            builder.limits.connections = builder.limits.connections.min(fd_budget.max(1));
         }
         let runtime = RuntimeBuilder::new_multi_thread()
             .worker_threads(2)
             .max_blocking_threads(64)
-            .thread_name(format!("{}/io", described.name))
+            .thread_name(format!("{}/io", builder.name))
             .enable_all()
             .build()?;
         let io = runtime.handle().clone();
         let (stop, _) = watch::channel(false);
         let backend = Arc::new(RealBackend {
             clocks: Clocks::start(),
-            over: RwLock::new(false),
+            ended: RwLock::new(false),
             tickets: Mutex::default(),
-            claims: Mutex::default(),
-            threads: Threads::new(described.name.clone(), stop.clone()),
-            hears: described.hears,
-            files: described
+            reservations: Mutex::default(),
+            threads: Threads::new(builder.name.clone(), stop.clone()),
+            event_listener: builder.event_listener,
+            files: builder
                 .data_dir
-                .map(|root| Files::open(root, described.sync_adds, io.clone()))
+                .map(|root| Files::open(root, builder.fsync_delay, io.clone()))
                 .transpose()?,
-            sockets: Sockets::new(described.limits, described.bounds, io.clone()),
-            name: described.name,
-            told: Mutex::default(),
+            sockets: Sockets::new(builder.limits, builder.bounds, io.clone()),
+            name: builder.name,
+            last_logged: Mutex::default(),
             stop,
             io,
         });
@@ -121,7 +121,7 @@ impl Machine {
         let limits = Limits {
             max_frame: 64 << 20,
             max_received: 64 << 20,
-            frame_within: Duration::from_secs(30),
+            frame_timeout: Duration::from_secs(30),
             window: 4 << 20,
             connections: 1024,
         };
@@ -130,8 +130,8 @@ impl Machine {
             data_dir: None,
             limits,
             bounds: Vec::new(),
-            hears: None,
-            sync_adds: Duration::ZERO,
+            event_listener: None,
+            fsync_delay: Duration::ZERO,
         }
     }
 
@@ -176,7 +176,7 @@ impl Machine {
     /// lost. Do not call it from a task.
     pub fn settle(&self, within: Duration) {
         let deadline = Instant::now() + within;
-        while self.backend.sockets.queued() && Instant::now() < deadline {
+        while self.backend.sockets.has_unsent_frames() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -185,28 +185,28 @@ impl Machine {
     /// operations in progress. Unsent messages and operations that have not started are lost. Do
     /// not call it from a task.
     pub fn shutdown(mut self) {
-        self.end(Some(LAST_JOBS));
+        self.end_boot(Some(SHUTDOWN_TIMEOUT));
     }
 
-    fn end(&mut self, patience: Option<Duration>) {
+    fn end_boot(&mut self, timeout: Option<Duration>) {
         let Some(runtime) = self.runtime.take() else { return };
         // Taking the write lock also waits for polls in progress. A timer must not be polled after
         // its runtime has shut down.
-        *self.backend.over.write().unwrap_or_else(PoisonError::into_inner) = true;
-        self.backend.files.iter().for_each(Files::end);
+        *self.backend.ended.write().unwrap_or_else(PoisonError::into_inner) = true;
+        self.backend.files.iter().for_each(Files::stop_jobs);
         let slots = std::mem::take(&mut locked(&self.backend.tickets).slots);
         let (blocked, others): (HashMap<Ticket, Slot>, HashMap<Ticket, Slot>) =
-            slots.into_iter().partition(|(_, slot)| matches!(slot.step, Step::Blocked));
+            slots.into_iter().partition(|(_, slot)| matches!(slot.status, OpStatus::Blocked));
         // A parked thread cannot drop its tasks. Wake it, so that it polls again and sees that the
         // boot has ended.
         let parked: Vec<Waker> = blocked.values().filter_map(|slot| slot.waker.clone()).collect();
         locked(&self.backend.tickets).slots.extend(blocked);
         parked.into_iter().for_each(Waker::wake);
         let wakers: Vec<Waker> = others.into_values().filter_map(|slot| slot.waker).collect();
-        self.backend.threads.end(patience);
-        self.backend.sockets.end();
-        match patience {
-            Some(patience) => runtime.shutdown_timeout(patience),
+        self.backend.threads.shutdown(timeout);
+        self.backend.sockets.close_all();
+        match timeout {
+            Some(timeout) => runtime.shutdown_timeout(timeout),
             None => runtime.shutdown_background(),
         }
         self.backend.files.iter().for_each(Files::unlock);
@@ -218,7 +218,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        self.end(None);
+        self.end_boot(None);
     }
 }
 
@@ -229,22 +229,22 @@ struct Tickets {
 }
 
 struct Slot {
-    step: Step,
+    status: OpStatus,
     waker: Option<Waker>,
 }
 
 struct RealBackend {
     name: String,
     clocks: Clocks,
-    over: RwLock<bool>,
+    ended: RwLock<bool>,
     tickets: Mutex<Tickets>,
-    claims: Mutex<Claims>,
+    reservations: Mutex<Reservations>,
     threads: Threads,
     files: Option<Files>,
     sockets: Arc<Sockets>,
     /// The last timeline event that was logged, and when.
-    told: Mutex<Option<(String, Instant)>>,
-    hears: Option<fn(&dyn Event)>,
+    last_logged: Mutex<Option<(String, Instant)>>,
+    event_listener: Option<fn(&dyn Event)>,
     stop: watch::Sender<bool>,
     io: Handle,
 }
@@ -252,42 +252,43 @@ struct RealBackend {
 impl RealBackend {
     /// Returns whether to log a timeline event. Suppresses a line that repeats the previous one
     /// within `LOG_REPEAT_INTERVAL`.
-    fn is_news(&self, line: &str) -> bool {
-        let mut told = locked(&self.told);
+    fn should_log(&self, line: &str) -> bool {
+        let mut last_logged = locked(&self.last_logged);
         let now = Instant::now();
-        let repeats = |(last, at): &(String, Instant)| last == line && now - *at < AGAIN;
-        let news = !told.as_ref().is_some_and(repeats);
-        if news {
-            *told = Some((line.to_string(), now));
+        let repeats =
+            |(last, at): &(String, Instant)| last == line && now - *at < LOG_REPEAT_INTERVAL;
+        let is_new = !last_logged.as_ref().is_some_and(repeats);
+        if is_new {
+            *last_logged = Some((line.to_string(), now));
         }
-        news
+        is_new
     }
 
-    fn over(&self) -> RwLockReadGuard<'_, bool> {
-        self.over.read().unwrap_or_else(PoisonError::into_inner)
+    fn ended(&self) -> RwLockReadGuard<'_, bool> {
+        self.ended.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn issue_ticket(&self, step: Step) -> Ticket {
+    fn issue_ticket(&self, status: OpStatus) -> Ticket {
         let mut tickets = locked(&self.tickets);
         tickets.next += 1;
         let ticket = tickets.next;
-        tickets.slots.insert(ticket, Slot { step, waker: None });
+        tickets.slots.insert(ticket, Slot { status, waker: None });
         ticket
     }
 
-    fn start(&self, op: Op) -> Step {
+    fn start(&self, op: Op) -> OpStatus {
         match op {
-            Op::Sleep { until } => Step::Running(Box::pin(sleep(self.clocks, until))),
+            Op::Sleep { until } => OpStatus::Running(Box::pin(sleep(self.clocks, until))),
             Op::Stopping => {
                 let mut stop = self.stop.subscribe();
-                Step::Running(Box::pin(async move {
-                    stop.wait_for(|asked| *asked).await.map_err(|_| boot_over())?;
+                OpStatus::Running(Box::pin(async move {
+                    stop.wait_for(|requested| *requested).await.map_err(|_| boot_ended_error())?;
                     Ok(Done::Unit)
                 }))
             }
             // On a real machine the job itself takes the time, and there is no garbage collector.
-            Op::Hold { .. } | Op::Collect => Step::Ready(Ok(Done::Unit)),
-            Op::Block { .. } => Step::Blocked,
+            Op::Hold { .. } | Op::Collect => OpStatus::Ready(Ok(Done::Unit)),
+            Op::Block { .. } => OpStatus::Blocked,
             Op::Join { task } => self.threads.join(task),
             Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.sockets.start(op),
             Op::Send { .. } | Op::Recv { .. } => self.sockets.start(op),
@@ -295,7 +296,7 @@ impl RealBackend {
                 Some(files) => files.start(file_op),
                 None => {
                     let text = "this host has no disk";
-                    Step::Ready(Err(io::Error::new(io::ErrorKind::Unsupported, text)))
+                    OpStatus::Ready(Err(io::Error::new(io::ErrorKind::Unsupported, text)))
                 }
             },
         }
@@ -308,14 +309,14 @@ impl Backend for RealBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let over = self.over();
-        let step = if *over && !matches!(op, Op::Block { .. }) {
-            Step::Ready(Err(boot_over()))
+        let ended = self.ended();
+        let status = if *ended && !matches!(op, Op::Block { .. }) {
+            OpStatus::Ready(Err(boot_ended_error()))
         } else {
             let _io = self.io.enter();
             self.start(op)
         };
-        self.issue_ticket(step)
+        self.issue_ticket(status)
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
@@ -326,24 +327,24 @@ impl Backend for RealBackend {
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        let over = self.over();
+        let ended = self.ended();
         // Remove the slot while polling it, so that other tickets do not wait for the lock.
         let slot = locked(&self.tickets).slots.remove(&ticket);
-        if *over {
+        if *ended {
             // This boot's tasks are about to be dropped. Keep them pending until then, because a
             // task that continued might never yield its thread. Only a parked task needs the error.
-            let parks = slot.is_some_and(|slot| matches!(slot.step, Step::Blocked));
-            if self.threads.run_here() && !parks {
+            let parks = slot.is_some_and(|slot| matches!(slot.status, OpStatus::Blocked));
+            if self.threads.is_worker_thread() && !parks {
                 return Poll::Pending;
             }
-            return Poll::Ready(Err(boot_over()));
+            return Poll::Ready(Err(boot_ended_error()));
         }
         let slot = slot.expect("a ticket is not polled after it is ready");
-        let mut running = match slot.step {
-            Step::Ready(outcome) => return Poll::Ready(outcome),
-            Step::Running(running) => running,
-            Step::Blocked => {
-                let slot = Slot { step: Step::Blocked, waker: Some(cx.waker().clone()) };
+        let mut running = match slot.status {
+            OpStatus::Ready(outcome) => return Poll::Ready(outcome),
+            OpStatus::Running(running) => running,
+            OpStatus::Blocked => {
+                let slot = Slot { status: OpStatus::Blocked, waker: Some(cx.waker().clone()) };
                 locked(&self.tickets).slots.insert(ticket, slot);
                 return Poll::Pending;
             }
@@ -353,7 +354,8 @@ impl Backend for RealBackend {
         match running.as_mut().poll(cx) {
             Poll::Ready(outcome) => Poll::Ready(outcome),
             Poll::Pending => {
-                let slot = Slot { step: Step::Running(running), waker: Some(cx.waker().clone()) };
+                let slot =
+                    Slot { status: OpStatus::Running(running), waker: Some(cx.waker().clone()) };
                 locked(&self.tickets).slots.insert(ticket, slot);
                 Poll::Pending
             }
@@ -380,7 +382,7 @@ impl Backend for RealBackend {
     }
 
     fn thread(&self, name: &'static str) -> ThreadId {
-        self.threads.named(name)
+        self.threads.get_or_spawn(name)
     }
 
     fn parks(&self) -> bool {
@@ -396,7 +398,7 @@ impl Backend for RealBackend {
     }
 
     fn try_send(&self, conn: ConnId, _: Class, frame: Chunks) -> Result<(), TrySendError> {
-        if *self.over() {
+        if *self.ended() {
             return Err(TrySendError::Closed);
         }
         self.sockets.try_send(conn, frame)
@@ -428,14 +430,14 @@ impl Backend for RealBackend {
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        if *self.over() {
-            return Err(boot_over());
+        if *self.ended() {
+            return Err(boot_ended_error());
         }
-        locked(&self.claims).answer(op)
+        locked(&self.reservations).handle(op)
     }
 
     fn emit(&self, event: &dyn Event) {
-        if let Some(listener) = self.hears {
+        if let Some(listener) = self.event_listener {
             listener(event);
         }
         let host = &*self.name;
@@ -448,7 +450,7 @@ impl Backend for RealBackend {
             }
             Weight::Story if enabled!(target: "wavetank", Level::INFO) => {
                 let text = event.text();
-                if self.is_news(&text) {
+                if self.should_log(&text) {
                     info!(target: "wavetank", host, source, word, "{text}");
                 }
             }
@@ -475,12 +477,12 @@ async fn sleep(clocks: Clocks, until: Mono) -> io::Result<Done> {
         if now >= until {
             return Ok(Done::Unit);
         }
-        let left = until.since(now).min(Duration::from_secs(86_400));
-        tokio_real::time::sleep(left).await;
+        let remaining = until.since(now).min(Duration::from_secs(86_400));
+        tokio_real::time::sleep(remaining).await;
     }
 }
 
-fn boot_over() -> io::Error {
+fn boot_ended_error() -> io::Error {
     io::Error::other("the host has shut down")
 }
 

@@ -66,7 +66,7 @@ fn bounds<T>(allowed: &str, parse: impl Fn(&str) -> Result<T, String>) -> Option
     ))
 }
 
-fn within<T: PartialOrd + Copy>(
+fn check_range<T: PartialOrd + Copy>(
     value: T,
     text: &str,
     allowed: &'static str,
@@ -81,7 +81,7 @@ fn within<T: PartialOrd + Copy>(
     }
 }
 
-fn count(text: &str) -> Result<u64, String> {
+fn parse_count(text: &str) -> Result<u64, String> {
     let clean: String = text.trim().chars().filter(|c| *c != '_').collect();
     clean.parse().map_err(|_| format!("`{}` is not a whole number", text.trim()))
 }
@@ -90,8 +90,8 @@ impl Setting for Duration {
     const KIND: &'static str = "duration";
     fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
         let all = (Duration::ZERO, Duration::MAX);
-        let fit = bounds(allowed, unit::parse_duration).unwrap_or(all);
-        within(unit::parse_duration_for(text, fit)?, text, allowed, unit::parse_duration)
+        let range = bounds(allowed, unit::parse_duration).unwrap_or(all);
+        check_range(unit::parse_duration_for(text, range)?, text, allowed, unit::parse_duration)
     }
     fn show(&self) -> String {
         unit::show(*self)
@@ -102,8 +102,8 @@ impl Setting for Span {
     const KIND: &'static str = "duration range";
     fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
         let span = unit::parse_span(text)?;
-        within(span.min, text, allowed, unit::parse_duration)?;
-        within(span.max, text, allowed, unit::parse_duration)?;
+        check_range(span.min, text, allowed, unit::parse_duration)?;
+        check_range(span.max, text, allowed, unit::parse_duration)?;
         Ok(span)
     }
     fn show(&self) -> String {
@@ -114,8 +114,8 @@ impl Setting for Span {
 impl Setting for Size {
     const KIND: &'static str = "size";
     fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
-        let fit = bounds(allowed, unit::parse_size).unwrap_or((Size(0), Size(u64::MAX)));
-        within(unit::parse_size_for(text, fit)?, text, allowed, unit::parse_size)
+        let range = bounds(allowed, unit::parse_size).unwrap_or((Size(0), Size(u64::MAX)));
+        check_range(unit::parse_size_for(text, range)?, text, allowed, unit::parse_size)
     }
     fn show(&self) -> String {
         unit::show_size(*self)
@@ -129,7 +129,7 @@ macro_rules! quantities {
         $(impl Setting for $kind {
             const KIND: &'static str = $name;
             fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
-                within($read(text)?, text, allowed, $read)
+                check_range($read(text)?, text, allowed, $read)
             }
             fn show(&self) -> String {
                 $show(*self)
@@ -141,7 +141,7 @@ macro_rules! quantities {
 quantities! {
     Rate: "rate", unit::parse_rate, unit::show_rate;
     Ratio: "share", unit::parse_ratio, unit::show_ratio;
-    u64: "count", count, |n: u64| n.to_string();
+    u64: "count", parse_count, |n: u64| n.to_string();
 }
 
 impl Setting for Quantiles {
@@ -201,7 +201,7 @@ impl Setting for Text {
 }
 
 /// The minimum length at which a name matches longer candidates that contain it.
-const PART_MIN: usize = 3;
+const MIN_SUBSTRING_LEN: usize = 3;
 
 /// Returns a spelling suggestion for `word`: the candidate with the smallest edit distance, if it
 /// is close enough. Otherwise returns the candidate that contains `word`, if there is exactly one.
@@ -212,7 +212,7 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     if d <= 1 + word.chars().count().max(best.chars().count()) / 3 {
         return Some(best);
     }
-    match longer(word, all)[..] {
+    match containing(word, all)[..] {
         [one] => Some(one),
         _ => None,
     }
@@ -220,9 +220,9 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 
 /// Returns the candidates that contain `word`, such as `network_partition` for `partition`. A
 /// `word` shorter than three characters matches nothing.
-pub fn longer<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+pub fn containing<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let mut found: Vec<&str> = match word.chars().count() {
-        0..PART_MIN => Vec::new(),
+        0..MIN_SUBSTRING_LEN => Vec::new(),
         _ => candidates.into_iter().filter(|c| c.contains(word)).collect(),
     };
     found.sort_unstable();
@@ -374,6 +374,10 @@ macro_rules! settings {
     };
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::containing as longer;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -425,9 +429,9 @@ mod tests {
             [Err(why.into()), Err(why.into())]
         );
         assert_eq!(s.set("other", "wal").unwrap_err(), "`wal` is not one of raft, apply");
-        let told: Vec<_> = Sample::fields().iter().map(|f| (f.kind, f.allowed)).collect();
+        let described: Vec<_> = Sample::fields().iter().map(|f| (f.kind, f.allowed)).collect();
         let all = ("word", "raft|wal|apply");
-        assert_eq!(told[1..5], [all, ("word", "raft|apply"), all, ("word", "on|off")]);
+        assert_eq!(described[1..5], [all, ("word", "raft|apply"), all, ("word", "on|off")]);
         s.set("starts", "off").unwrap();
         assert_eq!((s.starts, s.get("starts").unwrap()), (false, "off".to_string()));
     }
@@ -439,9 +443,9 @@ mod tests {
         assert_eq!(nearest("partition", ["pause", "network_partition"]), Some("network_partition"));
         assert_eq!(nearest("timeout", ["election_timeout", "request_timeout"]), None);
         assert_eq!(
-            longer("disk", ["disk_full", "pause", "leader_disk"]),
+            containing("disk", ["disk_full", "pause", "leader_disk"]),
             ["disk_full", "leader_disk"]
         );
-        assert!(longer("di", ["disk_full"]).is_empty());
+        assert!(containing("di", ["disk_full"]).is_empty());
     }
 }

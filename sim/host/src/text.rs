@@ -16,11 +16,11 @@ use crate::problem::Problem;
 pub const FILE_MAX: usize = 1 << 20;
 
 /// The number of bytes of UTF-16 that are decoded at a time. Must be even.
-const PIECE: u64 = 64 << 10;
+const CHUNK_LEN: u64 = 64 << 10;
 
 /// The reason why a text file could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unread {
+pub enum ReadError {
     /// An I/O error. The message starts with the file's name.
     Io(String),
     /// The file is too large, or is not valid text.
@@ -34,38 +34,39 @@ pub fn is_toml(word: &str) -> bool {
 
 /// Returns `name` without its `.toml` extension, or `None` if it does not have that extension.
 pub fn stem(name: &str) -> Option<&str> {
-    let (stem, ending) = name.rsplit_once('.')?;
-    ending.eq_ignore_ascii_case("toml").then_some(stem)
+    let (stem, extension) = name.rsplit_once('.')?;
+    extension.eq_ignore_ascii_case("toml").then_some(stem)
 }
 
 /// Reads a text file, and converts CRLF line endings to LF.
 ///
 /// # Errors
 /// If the file cannot be read, is larger than `FILE_MAX`, or is not valid text.
-pub fn read(path: &Path) -> Result<String, Unread> {
+pub fn read(path: &Path) -> Result<String, ReadError> {
     let name = path.display().to_string();
-    let at = |place, text| Unread::Data(Problem { place, key: String::new(), text });
-    let data = |text| at(name.clone(), text);
-    let cannot = |why: io::Error| match why.kind() {
-        io::ErrorKind::InvalidData => data(why.to_string()),
-        _ => Unread::Io(format!("{name}: {why}")),
+    let error_at = |place, text| ReadError::Data(Problem { place, key: String::new(), text });
+    let data_error = |text| error_at(name.clone(), text);
+    let io_error = |why: io::Error| match why.kind() {
+        io::ErrorKind::InvalidData => data_error(why.to_string()),
+        _ => ReadError::Io(format!("{name}: {why}")),
     };
-    let file = File::open(path).map_err(cannot)?;
+    let file = File::open(path).map_err(io_error)?;
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
-    let mut most = decoded(BufReader::new(file)).map_err(cannot)?.take(FILE_MAX as u64 + 1);
-    most.read_to_end(&mut bytes).map_err(cannot)?;
+    let mut limited = decoded(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
+    limited.read_to_end(&mut bytes).map_err(io_error)?;
     if bytes.len() > FILE_MAX {
-        return Err(data(format!("too large; the limit is {FILE_MAX} bytes")));
+        return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
     }
-    let text = checked(bytes).map_err(|(place, why)| at(format!("{name}:{place}"), why))?;
+    let text =
+        validate_text(bytes).map_err(|(place, why)| error_at(format!("{name}:{place}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 
 /// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
 /// message.
-fn checked(bytes: Vec<u8>) -> Result<String, (String, String)> {
-    let place = |before: &[u8]| {
+fn validate_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
+    let location = |before: &[u8]| {
         let line = before.iter().filter(|b| **b == b'\n').count() + 1;
         let last = before.rsplit(|b| *b == b'\n').next().unwrap_or_default();
         format!("{line}:{}", String::from_utf8_lossy(last).chars().count() + 1)
@@ -73,31 +74,31 @@ fn checked(bytes: Vec<u8>) -> Result<String, (String, String)> {
     if let Some(at) = bytes.iter().position(|b| *b == 0) {
         let why = "found a NUL byte: the file is binary, or UTF-16 without a byte order mark; save it \
              as UTF-8";
-        return Err((place(&bytes[..at]), why.to_string()));
+        return Err((location(&bytes[..at]), why.to_string()));
     }
     String::from_utf8(bytes).map_err(|why| {
-        let good = why.utf8_error().valid_up_to();
-        let text = format!("not UTF-8 after byte {good}; save it as UTF-8");
-        (place(&why.as_bytes()[..good]), text)
+        let valid_len = why.utf8_error().valid_up_to();
+        let text = format!("not UTF-8 after byte {valid_len}; save it as UTF-8");
+        (location(&why.as_bytes()[..valid_len]), text)
     })
 }
 
 /// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
 /// computed only once.
-pub(crate) struct Places<'a> {
+pub(crate) struct LineIndex<'a> {
     file: &'a str,
     text: &'a str,
     /// The byte offset at which each line starts.
     lines: Vec<usize>,
 }
 
-impl<'a> Places<'a> {
-    pub(crate) fn new(file: &'a str, text: &'a str) -> Places<'a> {
+impl<'a> LineIndex<'a> {
+    pub(crate) fn new(file: &'a str, text: &'a str) -> LineIndex<'a> {
         let lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1));
-        Places { file, text, lines: lines.collect() }
+        LineIndex { file, text, lines: lines.collect() }
     }
 
-    pub(crate) fn of(&self, at: usize) -> String {
+    pub(crate) fn locate(&self, at: usize) -> String {
         let at = self.text.floor_char_boundary(at);
         let line = self.lines.partition_point(|begin| *begin <= at);
         let column = self.text[self.lines[line - 1]..at].chars().count() + 1;
@@ -112,55 +113,57 @@ impl<'a> Places<'a> {
 pub fn decoded<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut head = Vec::new();
     from.by_ref().take(3).read_to_end(&mut head)?;
-    let (mark, big) = match head[..] {
+    let (bom_len, big_endian) = match head[..] {
         [0xef, 0xbb, 0xbf] => (3, None),
         [0xff, 0xfe, ..] => (2, Some(false)),
         [0xfe, 0xff, ..] => (2, Some(true)),
         _ => (0, None),
     };
-    let from = Cursor::new(head.split_off(mark)).chain(from);
-    Ok(match big {
+    let from = Cursor::new(head.split_off(bom_len)).chain(from);
+    Ok(match big_endian {
         None => Box::new(from),
-        Some(big) => Box::new(BufReader::new(Utf16 { from, big, text: Cursor::default() })),
+        Some(big_endian) => {
+            Box::new(BufReader::new(Utf16 { from, big_endian, text: Cursor::default() }))
+        }
     })
 }
 
 /// A reader that transcodes UTF-16 to UTF-8.
 struct Utf16<R> {
     from: R,
-    big: bool,
+    big_endian: bool,
     /// The most recently decoded chunk.
     text: Cursor<Vec<u8>>,
 }
 
 impl<R: Read> Utf16<R> {
-    fn piece(&mut self) -> io::Result<Vec<u8>> {
-        let wrong = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-        let unit = |pair: &[u8]| match self.big {
+    fn decode_chunk(&mut self) -> io::Result<Vec<u8>> {
+        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
+        let unit = |pair: &[u8]| match self.big_endian {
             true => u16::from_be_bytes([pair[0], pair[1]]),
             false => u16::from_le_bytes([pair[0], pair[1]]),
         };
         let mut bytes = Vec::new();
-        self.from.by_ref().take(PIECE).read_to_end(&mut bytes)?;
+        self.from.by_ref().take(CHUNK_LEN).read_to_end(&mut bytes)?;
         // Do not split a surrogate pair.
         if bytes.chunks_exact(2).next_back().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
             self.from.by_ref().take(2).read_to_end(&mut bytes)?;
         }
         if bytes.len() % 2 == 1 {
-            return Err(wrong(
+            return Err(invalid(
                 "invalid UTF-16: the file ends in the middle of a character; save it as UTF-8",
             ));
         }
         let text: Result<String, _> = char::decode_utf16(bytes.chunks_exact(2).map(unit)).collect();
         text.map(String::into_bytes)
-            .map_err(|_| wrong("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
+            .map_err(|_| invalid("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
     }
 }
 
 impl<R: Read> Read for Utf16<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.text.position() == self.text.get_ref().len() as u64 {
-            self.text = Cursor::new(self.piece()?);
+            self.text = Cursor::new(self.decode_chunk()?);
         }
         self.text.read(out)
     }
@@ -175,6 +178,10 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::ReadError as Unread;
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -182,8 +189,8 @@ mod tests {
     use super::*;
 
     /// Returns `text` in each supported encoding, as (encoding name, bytes).
-    fn saved(text: &str) -> Vec<(&'static str, Vec<u8>)> {
-        let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+    fn encodings(text: &str) -> Vec<(&'static str, Vec<u8>)> {
+        let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
         };
         let crlf = text.replace('\n', "\r\n");
@@ -191,12 +198,12 @@ mod tests {
             ("plain", text.into()),
             ("marked", format!("\u{feff}{text}").into()),
             ("crlf", crlf.clone().into()),
-            ("little", wide(text, u16::to_le_bytes)),
-            ("big", wide(&crlf, u16::to_be_bytes)),
+            ("little", utf16(text, u16::to_le_bytes)),
+            ("big", utf16(&crlf, u16::to_be_bytes)),
         ]
     }
 
-    fn file(bytes: &[u8]) -> Result<String, Unread> {
+    fn read_via_temp_file(bytes: &[u8]) -> Result<String, ReadError> {
         use std::sync::atomic::{AtomicU64, Ordering};
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let n = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -207,22 +214,26 @@ mod tests {
         read
     }
 
-    fn why(bytes: &[u8]) -> String {
-        match file(bytes) {
-            Err(Unread::Data(why)) => why.to_string(),
+    fn error_message(bytes: &[u8]) -> String {
+        match read_via_temp_file(bytes) {
+            Err(ReadError::Data(why)) => why.to_string(),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn invalid_text_is_rejected_with_location_and_cause() {
-        assert!(why(b"a = 1\nb = \"\xe9\"\n").contains(":2:6: not UTF-8 after byte 11; save"));
-        assert!(why(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
-        assert!(why(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle"));
-        assert!(why(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
-        assert!(why(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
-        assert_eq!(file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
-        assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(Unread::Io(why)) if
+        assert!(
+            error_message(b"a = 1\nb = \"\xe9\"\n").contains(":2:6: not UTF-8 after byte 11; save")
+        );
+        assert!(error_message(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(
+            error_message(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
+        );
+        assert!(error_message(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(error_message(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
+        assert_eq!(read_via_temp_file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
+        assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
             why.starts_with("/nowhere/x.toml: ")));
     }
 
@@ -235,19 +246,19 @@ mod tests {
     proptest! {
         #[test]
         fn all_encodings_decode_to_the_same_text(text in "[^\0\r\u{feff}]{0,40}") {
-            for (how, bytes) in saved(&text) {
-                prop_assert_eq!(file(&bytes), Ok(text.clone()), "{}", how);
+            for (encoding, bytes) in encodings(&text) {
+                prop_assert_eq!(read_via_temp_file(&bytes), Ok(text.clone()), "{}", encoding);
             }
         }
 
         /// A chunk can end anywhere, even inside a surrogate pair.
         #[test]
         fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
-            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(PIECE as usize / 4 + extra));
-            for (how, bytes) in saved(&text) {
+            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(CHUNK_LEN as usize / 4 + extra));
+            for (encoding, bytes) in encodings(&text) {
                 let mut out = String::new();
                 decoded(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
-                prop_assert!(out == text, "{}", how);
+                prop_assert!(out == text, "{}", encoding);
             }
         }
     }

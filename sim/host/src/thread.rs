@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio_real::task::unconstrained;
 
-use crate::backend::{Asked, Backend, Op, TaskId, ThreadId, ask};
+use crate::backend::{Backend, BorrowedOpFuture, Op, TaskId, ThreadId, request};
 
 /// An amount of CPU work of a named kind. In simulation, the profile's costs
 /// (`[cost.snapshot_serialize] base, per_mb`) convert it into time on a thread and a core. A kind
@@ -47,7 +47,7 @@ impl Thread {
     /// Runs `job`, occupying this thread. In simulation it takes the time that the profile gives
     /// for `work`. On a real machine it takes its actual time. Call it from a task on this thread.
     pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
-        let _ = ask(&self.backend, Op::Hold { thread: self.id, work }).await;
+        let _ = request(&self.backend, Op::Hold { thread: self.id, work }).await;
         job()
     }
 
@@ -61,19 +61,19 @@ impl Thread {
     /// timeout around this call can interrupt it. Put the timeout inside `work`. In simulation,
     /// dropping the future releases the thread immediately.
     pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
-        let hold = ask(&self.backend, Op::Block { thread: self.id });
+        let hold = request(&self.backend, Op::Block { thread: self.id });
         let mut hold = std::pin::pin!(hold);
         // A parked thread cannot yield to other tasks, so disable tokio's cooperative budget.
         let mut work = std::pin::pin!(unconstrained(work));
         let parks = self.backend.parks();
-        let mut over = false;
+        let mut boot_ended = false;
         std::future::poll_fn(|cx| {
-            if over {
+            if boot_ended {
                 return Poll::Pending;
             }
             if parks {
                 let outcome = park(hold.as_mut(), work.as_mut());
-                over = outcome.is_pending();
+                boot_ended = outcome.is_pending();
                 return outcome;
             }
             // Poll `hold` first, so that the thread is already reserved when `work` is first
@@ -86,8 +86,8 @@ impl Thread {
 
     /// Yields to the other tasks on this thread.
     pub async fn yield_now(&self) {
-        struct Once(bool);
-        impl Future for Once {
+        struct YieldOnce(bool);
+        impl Future for YieldOnce {
             type Output = ();
             fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
                 if self.0 {
@@ -98,17 +98,17 @@ impl Thread {
                 Poll::Pending
             }
         }
-        Once(false).await;
+        YieldOnce(false).await;
     }
 }
 
 /// A waker that unparks an OS thread.
-struct Parked {
+struct ThreadWaker {
     thread: std::thread::Thread,
     woken: AtomicBool,
 }
 
-impl Wake for Parked {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.woken.store(true, Ordering::Release);
         self.thread.unpark();
@@ -117,8 +117,12 @@ impl Wake for Parked {
 
 /// Parks this OS thread until `work` completes. Returns `Pending` only if the boot ends first, to
 /// free the thread so that it can drop the task.
-fn park<T>(mut hold: Pin<&mut Asked<'_>>, mut work: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
-    let parked = Arc::new(Parked { thread: std::thread::current(), woken: AtomicBool::new(false) });
+fn park<T>(
+    mut hold: Pin<&mut BorrowedOpFuture<'_>>,
+    mut work: Pin<&mut impl Future<Output = T>>,
+) -> Poll<T> {
+    let parked =
+        Arc::new(ThreadWaker { thread: std::thread::current(), woken: AtomicBool::new(false) });
     let waker = Waker::from(parked.clone());
     let mut cx = Context::from_waker(&waker);
     loop {
@@ -143,7 +147,7 @@ pub struct Task {
 impl Task {
     /// Waits until the task has completed, panicked or been cancelled.
     pub async fn join(self) {
-        let _ = ask(&self.backend, Op::Join { task: self.id }).await;
+        let _ = request(&self.backend, Op::Join { task: self.id }).await;
     }
 
     /// Cancels the task.
@@ -153,9 +157,9 @@ impl Task {
 }
 
 /// A set of tasks that are cancelled when this value is dropped.
-pub struct Until(pub Vec<Task>);
+pub struct CancelOnDrop(pub Vec<Task>);
 
-impl Drop for Until {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.drain(..).for_each(Task::cancel);
     }

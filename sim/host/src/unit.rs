@@ -70,8 +70,8 @@ impl Quantiles {
     }
 
     /// Maps 64 uniformly random bits to a sample, in nanoseconds.
-    pub fn at(&self, draw: u64) -> u64 {
-        let p = ((draw >> 32) * 1_000_000) >> 32;
+    pub fn at(&self, random_bits: u64) -> u64 {
+        let p = ((random_bits >> 32) * 1_000_000) >> 32;
         self.at_ppm(p)
     }
 
@@ -105,7 +105,7 @@ const ANY: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Parses a number with a unit, such as `12.5ms`, exactly into the smallest unit. `allowed` is only
 /// used to suggest a unit if it is missing.
-fn quantity(
+fn parse_quantity(
     text: &str,
     units: &[(&str, u64)],
     example: &str,
@@ -126,7 +126,8 @@ fn quantity(
         // Suggest the third unit (ms or kB) first, because it is the most likely, and then the
         // larger ones.
         let mut likely = units[2..].iter().chain(&units[..2]);
-        let fits = |u: &&(&str, u64)| decimal(number, u.1).is_some_and(|n| allowed.contains(&n));
+        let fits =
+            |u: &&(&str, u64)| scale_decimal(number, u.1).is_some_and(|n| allowed.contains(&n));
         let advice = likely.find(fits).map(|u| format!("; write \"{number}{}\"", u.0));
         let advice = advice.unwrap_or_default();
         return Err(format!("`{text}` has no unit{advice} (units: {})", known.join(" ")));
@@ -134,31 +135,35 @@ fn quantity(
     let Some(&(_, scale)) = units.iter().find(|u| u.0 == unit) else {
         return Err(format!("`{unit}` is not a valid unit here (units: {})", known.join(" ")));
     };
-    decimal(number, scale)
+    scale_decimal(number, scale)
         .ok_or_else(|| format!("`{text}` is too large, too precise or not a valid number"))
 }
 
 /// Multiplies a decimal such as `1.25` by `scale`, exactly. Returns `None` if the result is not an
 /// integer that fits in a `u64`.
-fn decimal(number: &str, scale: u64) -> Option<u64> {
+fn scale_decimal(number: &str, scale: u64) -> Option<u64> {
     let clean: String = number.chars().filter(|c| *c != '_').collect();
-    let (whole, part) = clean.split_once('.').unwrap_or((&clean, ""));
-    if whole.is_empty() || part.contains('.') || part.len() > 15 {
+    let (whole, fraction) = clean.split_once('.').unwrap_or((&clean, ""));
+    if whole.is_empty() || fraction.contains('.') || fraction.len() > 15 {
         return None;
     }
-    let ten = 10u128.pow(part.len() as u32);
-    let all = whole.parse::<u128>().ok()?.checked_mul(ten)?;
-    let all = all.checked_add(if part.is_empty() { 0 } else { part.parse::<u128>().ok()? })?;
-    let scaled = all.checked_mul(u128::from(scale))?;
-    if scaled % ten != 0 {
+    let denominator = 10u128.pow(fraction.len() as u32);
+    let numerator = whole.parse::<u128>().ok()?.checked_mul(denominator)?;
+    let numerator = numerator.checked_add(if fraction.is_empty() {
+        0
+    } else {
+        fraction.parse::<u128>().ok()?
+    })?;
+    let scaled = numerator.checked_mul(u128::from(scale))?;
+    if scaled % denominator != 0 {
         return None;
     }
-    u64::try_from(scaled / ten).ok()
+    u64::try_from(scaled / denominator).ok()
 }
 
 /// Parses a duration such as `1.5ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    quantity(text, &TIMES, "75ms", ANY).map(Duration::from_nanos)
+    parse_quantity(text, &TIMES, "75ms", ANY).map(Duration::from_nanos)
 }
 
 /// Parses a point in virtual time, in nanoseconds. Accepts a duration (`1.25s`), or seconds as
@@ -179,17 +184,17 @@ pub fn parse_duration_for(
     text: &str,
     (low, high): (Duration, Duration),
 ) -> Result<Duration, String> {
-    quantity(text, &TIMES, "75ms", nanos(low)..=nanos(high)).map(Duration::from_nanos)
+    parse_quantity(text, &TIMES, "75ms", nanos(low)..=nanos(high)).map(Duration::from_nanos)
 }
 
 /// Parses a size such as `8MiB` or `1MB`.
 pub fn parse_size(text: &str) -> Result<Size, String> {
-    quantity(text, &SIZES, "8MiB", ANY).map(Size)
+    parse_quantity(text, &SIZES, "8MiB", ANY).map(Size)
 }
 
 /// Parses a size. The range is only used to suggest a unit if it is missing, and is not enforced.
 pub fn parse_size_for(text: &str, (low, high): (Size, Size)) -> Result<Size, String> {
-    quantity(text, &SIZES, "8MiB", low.0..=high.0).map(Size)
+    parse_quantity(text, &SIZES, "8MiB", low.0..=high.0).map(Size)
 }
 
 /// Parses a rate such as `1GB/s`.
@@ -197,7 +202,7 @@ pub fn parse_rate(text: &str) -> Result<Rate, String> {
     let Some(size) = text.trim().strip_suffix("/s") else {
         return Err(format!("`{text}` is not a rate; write for example \"1GB/s\""));
     };
-    quantity(size, &SIZES, "1GB/s", ANY).map(Rate)
+    parse_quantity(size, &SIZES, "1GB/s", ANY).map(Rate)
 }
 
 /// Parses a fraction such as `2.5%` or `0.025`.
@@ -207,7 +212,7 @@ pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
         Some(number) => (number.trim(), 10_000),
         None => (text, 1_000_000),
     };
-    match decimal(number, scale) {
+    match scale_decimal(number, scale) {
         Some(ppm) if ppm <= 1_000_000 => Ok(Ratio(ppm as u32)),
         Some(_) => Err(format!("`{text}` is more than 100%; allowed: 0% to 100%")),
         None => Err(format!(
@@ -261,7 +266,7 @@ pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
     Ok(Quantiles(points.into()))
 }
 
-fn exact(n: u64, units: &[(&'static str, u64)]) -> String {
+fn format_exact(n: u64, units: &[(&'static str, u64)]) -> String {
     let fitting = units.iter().filter(|u| n >= u.1 && n.is_multiple_of(u.1)).max_by_key(|u| u.1);
     let (unit, scale) = fitting.copied().unwrap_or(units[0]);
     format!("{}{unit}", n / scale)
@@ -269,12 +274,12 @@ fn exact(n: u64, units: &[(&'static str, u64)]) -> String {
 
 /// Formats a duration in its shortest exact form (`1500us`, `2s`).
 pub fn show(d: Duration) -> String {
-    exact(nanos(d), &TIMES[..4])
+    format_exact(nanos(d), &TIMES[..4])
 }
 
 /// Formats a size in its shortest exact form.
 pub fn show_size(size: Size) -> String {
-    exact(size.0, &SIZES)
+    format_exact(size.0, &SIZES)
 }
 
 /// Formats a rate exactly.

@@ -15,33 +15,36 @@ use host::{Addr, Chunks, Class, Host, OpenMode, Style};
 use crate::bench;
 
 /// A temporary directory that is removed when dropped.
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
 /// Starts a machine with an empty data directory, and returns both.
-fn machine(name: &str) -> (Machine, Folder) {
-    described(name, |builder| builder.max_frame(1 << 20).max_connections(8))
+fn machine(name: &str) -> (Machine, TempDir) {
+    machine_with(name, |builder| builder.max_frame(1 << 20).max_connections(8))
 }
 
-fn described(name: &str, describe: impl FnOnce(Builder) -> Builder) -> (Machine, Folder) {
+fn machine_with(name: &str, configure: impl FnOnce(Builder) -> Builder) -> (Machine, TempDir) {
     let root = std::env::temp_dir().join(format!("wavetank-real-{}-{name}", std::process::id()));
     let _ = std::fs::remove_dir_all(&root);
-    let machine = describe(Machine::builder(name, root.clone())).start().unwrap();
-    (machine, Folder(root))
+    let machine = configure(Machine::builder(name, root.clone())).start().unwrap();
+    (machine, TempDir(root))
 }
 
 /// Returns a loopback address that is unique to one test.
-fn own_addr(net: u8) -> Addr {
+fn test_addr(net: u8) -> Addr {
     Addr(format!("127.{net}.{}.7:7700", std::process::id() & 0xff))
 }
 
 /// Runs a future on the host's `main` thread and returns its result, or `None` on timeout.
-fn on<T: Send + 'static>(host: &Host, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+fn run_on<T: Send + 'static>(
+    host: &Host,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
     let (tx, rx) = mpsc::channel();
     host.thread("main").spawn("test", async move {
         let _ = tx.send(work.await);
@@ -54,7 +57,7 @@ fn names_cannot_escape_the_data_directory() {
     let (machine, root) = machine("names");
     let host = machine.host();
     let disk = host.disk();
-    let kinds = on(&host, async move {
+    let kinds = run_on(&host, async move {
         let mut kinds = Vec::new();
         for name in ["", "/etc/passwd", "../up", "a/../../up", "a//b", "./a", "a/", "a\0b"] {
             kinds.push(
@@ -77,7 +80,7 @@ fn data_directory_is_exclusive_and_fsyncs_are_counted() {
     assert_eq!(second.err().map(|why| why.kind()), Some(ErrorKind::ResourceBusy));
     let host = machine.host();
     let disk = host.disk();
-    on(&host, async move {
+    run_on(&host, async move {
         let file = disk.open("a/b/c", OpenMode::Fresh).await.unwrap();
         file.append(Class("wal"), Chunks::from(vec![1; 10])).await.unwrap();
         file.sync(Class("wal")).await.unwrap();
@@ -90,7 +93,7 @@ fn data_directory_is_exclusive_and_fsyncs_are_counted() {
     // Failed fsyncs are not counted: neither the first failure, nor the retry on the poisoned file.
     std::os::unix::fs::symlink("/dev/null", root.0.join("null")).unwrap();
     let disk = host.disk();
-    on(&host, async move {
+    run_on(&host, async move {
         let file = disk.open("null", OpenMode::Existing).await.unwrap();
         file.sync(Class("wal")).await.unwrap_err();
         file.sync(Class("wal")).await.unwrap_err();
@@ -108,8 +111,8 @@ fn data_directory_is_exclusive_and_fsyncs_are_counted() {
 fn oversized_frame_resets_the_connection() {
     let (machine, _root) = machine("oversize");
     let host = machine.host();
-    let addr = own_addr(99);
-    let listener = on(&host, {
+    let addr = test_addr(99);
+    let listener = run_on(&host, {
         let net = host.net();
         let addr = addr.clone();
         async move { net.listen(&addr).await.unwrap() }
@@ -119,7 +122,7 @@ fn oversized_frame_resets_the_connection() {
     raw.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     raw.write_all(&[0, 0, 0, 2, b'o', b'k']).unwrap();
     raw.write_all(&i32::MAX.to_be_bytes()).unwrap();
-    let (first, second) = on(&host, async move {
+    let (first, second) = run_on(&host, async move {
         let (_tx, mut rx) = listener.accept().await.unwrap().split();
         let first = rx.recv().await.unwrap().unwrap();
         (first, rx.recv().await.unwrap_err().kind())
@@ -137,27 +140,27 @@ fn panic_is_recorded_and_requests_a_stop() {
     let host = machine.host();
     let stopped = host.clone();
     drop(host.thread("side").spawn("doomed", async { panic!("on purpose") }));
-    assert!(on(&host, async move { stopped.stopping().await }).is_some());
+    assert!(run_on(&host, async move { stopped.stopping().await }).is_some());
     assert_eq!(machine.panics(), ["doomed: on purpose"]);
 }
 
 #[test]
 fn pending_operations_fail_when_their_machine_shuts_down() {
     let (ended, _ended_root) = machine("ended");
-    let (living, _living_root) = machine("living");
+    let (running, _running_root) = machine("living");
     let net = ended.host().net();
     let clock = ended.host().clock();
-    let addr = own_addr(98);
+    let addr = test_addr(98);
     let (tx, rx) = mpsc::channel();
     let waiting = tx.clone();
-    living.host().thread("main").spawn("waits", async move {
+    running.host().thread("main").spawn("waits", async move {
         let listener = net.listen(&addr).await.unwrap();
         waiting.send(None).unwrap();
         let outcome = listener.accept().await.map(drop);
         waiting.send(Some(outcome.is_err())).unwrap();
         clock.sleep(Duration::from_secs(3600)).await;
-        let dialled = net.dial(&addr, Duration::from_secs(60), Style::Stream).await;
-        waiting.send(Some(dialled.is_err())).unwrap();
+        let connected = net.dial(&addr, Duration::from_secs(60), Style::Stream).await;
+        waiting.send(Some(connected.is_err())).unwrap();
     });
     assert_eq!(rx.recv_timeout(Duration::from_secs(20)), Ok(None));
     ended.shutdown();
@@ -167,21 +170,21 @@ fn pending_operations_fail_when_their_machine_shuts_down() {
 
 /// Listens on this test's address, and reports each received frame as (connection number, length).
 fn listen(host: &Host, net: u8) -> (Addr, mpsc::Receiver<(usize, usize)>) {
-    let addr = own_addr(net);
+    let addr = test_addr(net);
     let (tx, rx) = mpsc::channel();
     let node = host.clone();
-    let at = addr.clone();
-    on(host, async move {
-        let listener = node.net().listen(&at).await.unwrap();
+    let listen_addr = addr.clone();
+    run_on(host, async move {
+        let listener = node.net().listen(&listen_addr).await.unwrap();
         let thread = node.thread("main");
         node.thread("main").spawn("accept", async move {
             for number in 0.. {
                 let Ok(conn) = listener.accept().await else { return };
-                let told = tx.clone();
+                let frames_tx = tx.clone();
                 thread.spawn("read", async move {
                     let (_tx, mut rx) = conn.split();
                     while let Ok(Some(frame)) = rx.recv().await {
-                        let _ = told.send((number, frame.len() as usize));
+                        let _ = frames_tx.send((number, frame.len() as usize));
                     }
                 });
             }
@@ -215,31 +218,31 @@ fn frame(len: usize) -> Vec<u8> {
 fn silent_connections_do_not_lock_out_others() {
     let (machine, _root) = machine("silent");
     let (addr, frames) = listen(&machine.host(), 97);
-    let heard = || frames.recv_timeout(Duration::from_secs(20)).ok();
+    let next_frame = || frames.recv_timeout(Duration::from_secs(20)).ok();
     let mut first = connect(&addr);
     first.write_all(&frame(5)).unwrap();
-    assert_eq!(heard(), Some((0, 5)));
+    assert_eq!(next_frame(), Some((0, 5)));
     let mut silent: Vec<TcpStream> = (0..50).map(|_| connect(&addr)).collect();
     let mut late = connect(&addr);
     late.write_all(&frame(6)).unwrap();
-    assert_eq!(heard(), Some((51, 6)));
+    assert_eq!(next_frame(), Some((51, 6)));
     // Two of the eight allowed connections have sent a frame, so only the last six silent ones can
     // still be open.
     assert!(silent[..44].iter_mut().all(is_closed));
     first.write_all(&frame(7)).unwrap();
-    assert_eq!(heard(), Some((0, 7)));
+    assert_eq!(next_frame(), Some((0, 7)));
     // Once every connection has sent a frame, a new one is rejected.
     for number in 45..51 {
         silent[number - 1].write_all(&frame(number)).unwrap();
-        assert_eq!(heard(), Some((number, number)));
+        assert_eq!(next_frame(), Some((number, number)));
     }
     assert!(is_closed(&mut connect(&addr)));
     drop(late);
-    let back = (0..200).any(|_| {
+    let admitted = (0..200).any(|_| {
         let mut raw = connect(&addr);
         raw.write_all(&frame(9)).is_ok() && frames.recv_timeout(Duration::from_millis(100)).is_ok()
     });
-    assert!(back, "a closed connection frees its slot");
+    assert!(admitted, "a closed connection frees its slot");
 }
 
 #[test]
@@ -249,7 +252,7 @@ fn full_listener_does_not_block_outgoing_connections() {
     let (addr, frames) = listen(&host, 96);
     let _silent: Vec<TcpStream> = (0..20).map(|_| connect(&addr)).collect();
     let net = host.net();
-    let sent = on(&host, async move {
+    let sent = run_on(&host, async move {
         let conn = net.dial(&addr, Duration::from_secs(20), Style::Stream).await.unwrap();
         let (mut tx, _rx) = conn.split();
         tx.send(Class("test"), Chunks::from(vec![1; 11])).await.is_ok()
@@ -264,24 +267,24 @@ fn unverified_connections_share_a_buffer_limit() {
     let (addr, frames) = listen(&machine.host(), 95);
     // One frame of the maximum length is accepted. Three incomplete frames that together exceed
     // that length are not.
-    let mut whole = connect(&addr);
-    whole.write_all(&frame(1 << 20)).unwrap();
+    let mut complete = connect(&addr);
+    complete.write_all(&frame(1 << 20)).unwrap();
     assert_eq!(frames.recv_timeout(Duration::from_secs(20)), Ok((0, 1 << 20)));
-    let most = frame(1 << 20).len() - 300_000;
-    let mut halves: Vec<TcpStream> = (0..3).map(|_| connect(&addr)).collect();
+    let partial_len = frame(1 << 20).len() - 300_000;
+    let mut partial: Vec<TcpStream> = (0..3).map(|_| connect(&addr)).collect();
     let outcomes: Vec<_> =
-        halves.iter_mut().map(|raw| raw.write_all(&frame(1 << 20)[..most])).collect();
+        partial.iter_mut().map(|raw| raw.write_all(&frame(1 << 20)[..partial_len])).collect();
     let start = Instant::now();
     let mut broken = 0;
     while broken < 2 && start.elapsed() < Duration::from_secs(20) {
-        halves.retain_mut(|raw| {
+        partial.retain_mut(|raw| {
             raw.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
             !is_closed(raw)
         });
-        broken = 3 - halves.len();
+        broken = 3 - partial.len();
     }
     assert_eq!(broken, 2, "{outcomes:?}");
-    whole.write_all(&frame(12)).unwrap();
+    complete.write_all(&frame(12)).unwrap();
     assert_eq!(frames.recv_timeout(Duration::from_secs(20)), Ok((0, 12)));
 }
 
@@ -291,8 +294,8 @@ fn errors_name_the_address_or_path() {
     let host = client.host();
     let net = host.net();
     let disk = host.disk();
-    let texts = on(&host, async move {
-        let addr = own_addr(94);
+    let texts = run_on(&host, async move {
+        let addr = test_addr(94);
         let refused = net.dial(&addr, Duration::from_secs(20), Style::Stream).await.map(drop);
         let _first = net.listen(&addr).await.unwrap();
         let taken = net.listen(&addr).await.map(drop);
@@ -300,7 +303,7 @@ fn errors_name_the_address_or_path() {
         [refused, taken, file].map(|outcome| outcome.unwrap_err().to_string())
     })
     .unwrap();
-    let addr = own_addr(94);
+    let addr = test_addr(94);
     assert!(texts[0].starts_with(&format!("cannot reach {addr}: ")), "{texts:?}");
     assert!(texts[1].starts_with(&format!("cannot listen on {addr}: ")), "{texts:?}");
     assert_eq!(texts[2], "this host has no disk");
@@ -308,18 +311,22 @@ fn errors_name_the_address_or_path() {
     let host = machine.host();
     let disk = host.disk();
     let missing =
-        on(&host, async move { disk.open("a/b", OpenMode::Existing).await.map(drop).unwrap_err() });
+        run_on(
+            &host,
+            async move { disk.open("a/b", OpenMode::Existing).await.map(drop).unwrap_err() },
+        );
     let missing = missing.unwrap();
     assert_eq!(missing.kind(), ErrorKind::NotFound);
     assert!(missing.to_string().starts_with("a/b: "), "{missing}");
-    let folder = Machine::builder("errors", PathBuf::from("/proc/no/such")).start().err().unwrap();
-    assert!(folder.to_string().starts_with("data directory /proc/no/such: "), "{folder}");
+    let dir_error =
+        Machine::builder("errors", PathBuf::from("/proc/no/such")).start().err().unwrap();
+    assert!(dir_error.to_string().starts_with("data directory /proc/no/such: "), "{dir_error}");
 }
 
 #[test]
 fn blocked_thread_does_not_outlive_its_machine() {
-    struct Told(mpsc::Sender<()>);
-    impl Drop for Told {
+    struct NotifyOnDrop(mpsc::Sender<()>);
+    impl Drop for NotifyOnDrop {
         fn drop(&mut self) {
             let _ = self.0.send(());
         }
@@ -327,24 +334,25 @@ fn blocked_thread_does_not_outlive_its_machine() {
     let (machine, _root) = machine("blocked");
     let thread = machine.host().thread("main");
     let (tx, rx) = mpsc::channel();
-    let own = thread.clone();
-    let (began, begins) = mpsc::channel();
+    let task_thread = thread.clone();
+    let (started_tx, started_rx) = mpsc::channel();
     drop(thread.spawn("blocks", async move {
-        let _told = Told(tx);
-        own.block(async move {
-            began.send(()).unwrap();
-            std::future::pending::<()>().await
-        })
-        .await;
+        let _guard = NotifyOnDrop(tx);
+        task_thread
+            .block(async move {
+                started_tx.send(()).unwrap();
+                std::future::pending::<()>().await
+            })
+            .await;
     }));
-    begins.recv_timeout(Duration::from_secs(20)).unwrap();
+    started_rx.recv_timeout(Duration::from_secs(20)).unwrap();
     machine.shutdown();
     assert_eq!(rx.try_recv(), Ok(()), "the blocked task was not dropped");
 }
 
 /// Appends past the process's file size limit, which must be only a few blocks. Each such append is
 /// partly written before it fails.
-async fn outgrow(disk: host::Disk, path: PathBuf) {
+async fn exceed_file_size_limit(disk: host::Disk, path: PathBuf) {
     let class = Class("wal");
     let file = disk.open("wal", OpenMode::Fresh).await.unwrap();
     let mut chunks = Chunks::from(vec![2; 700]);
@@ -378,7 +386,7 @@ fn failed_append_is_rolled_back() {
         let (machine, root) = machine("short");
         let disk = machine.host().disk();
         let path = root.0.join("wal");
-        assert_eq!(on(&machine.host(), outgrow(disk, path)), Some(()));
+        assert_eq!(run_on(&machine.host(), exceed_file_size_limit(disk, path)), Some(()));
         return;
     }
     let _no_cases = bench::pause_cases();
@@ -389,8 +397,8 @@ fn failed_append_is_rolled_back() {
         .env(CHILD, "1")
         .output()
         .expect("`sh` runs");
-    let said = String::from_utf8_lossy(&child.stdout);
-    assert!(child.status.success() && said.contains("1 passed"), "{said}");
+    let stdout = String::from_utf8_lossy(&child.stdout);
+    assert!(child.status.success() && stdout.contains("1 passed"), "{stdout}");
 }
 
 #[test]
@@ -398,7 +406,7 @@ fn append_to_full_device_fails_and_stores_nothing() {
     let (machine, root) = machine("spoiled");
     std::os::unix::fs::symlink("/dev/full", root.0.join("wal")).unwrap();
     let disk = machine.host().disk();
-    let kinds = on(&machine.host(), async move {
+    let kinds = run_on(&machine.host(), async move {
         let file = disk.open("wal", OpenMode::Existing).await.unwrap();
         let full = file.append(Class("wal"), Chunks::from(vec![1; 10])).await.unwrap_err();
         (full.kind(), file.len().await.unwrap(), file.sync(Class("wal")).await.is_err())
@@ -429,10 +437,10 @@ fn tasks_that_ignore_errors_end_on_shutdown() {
 
 #[test]
 fn incomplete_frame_times_out() {
-    let (machine, _root) = described("slow", |b| b.frame_within(Duration::from_millis(400)));
+    let (machine, _root) = machine_with("slow", |b| b.frame_within(Duration::from_millis(400)));
     let (addr, frames) = listen(&machine.host(), 93);
-    let heard = || frames.recv_timeout(Duration::from_secs(20)).ok();
-    let pieces = |raw: &mut TcpStream, bytes: &[u8], pause: u64| {
+    let next_frame = || frames.recv_timeout(Duration::from_secs(20)).ok();
+    let trickle = |raw: &mut TcpStream, bytes: &[u8], pause: u64| {
         bytes.iter().all(|byte| {
             std::thread::sleep(Duration::from_millis(pause));
             raw.write_all(&[*byte]).is_ok()
@@ -442,16 +450,20 @@ fn incomplete_frame_times_out() {
     let mut silent = connect(&addr);
     let mut quick = connect(&addr);
     silent.write_all(&frame(3)).unwrap();
-    assert_eq!(heard(), Some((1, 3)));
-    assert!(pieces(&mut quick, &frame(4), 20));
-    assert_eq!(heard(), Some((2, 4)), "a slow frame that completes within the timeout is received");
+    assert_eq!(next_frame(), Some((1, 3)));
+    assert!(trickle(&mut quick, &frame(4), 20));
+    assert_eq!(
+        next_frame(),
+        Some((2, 4)),
+        "a slow frame that completes within the timeout is received"
+    );
     let begin = Instant::now();
-    assert!(!pieces(&mut slow, &frame(400), 20), "trickling bytes must not extend the timeout");
+    assert!(!trickle(&mut slow, &frame(400), 20), "trickling bytes must not extend the timeout");
     assert!(begin.elapsed() > Duration::from_millis(400));
     assert!(is_closed(&mut slow));
     // There is no timeout between frames. Handling idle connections is left to the node.
     silent.write_all(&frame(5)).unwrap();
-    assert_eq!(heard(), Some((1, 5)));
+    assert_eq!(next_frame(), Some((1, 5)));
 }
 
 #[test]
@@ -459,28 +471,28 @@ fn listener_can_have_stricter_limits() {
     let frame_max = 100_000;
     let window = 1 << 20;
     let bounds = Bounds { connections: 3, frame: frame_max, unfinished: 200_000, window };
-    let (machine, _root) = described("narrow", |builder| builder.bounds(&own_addr(92), bounds));
+    let (machine, _root) = machine_with("narrow", |builder| builder.bounds(&test_addr(92), bounds));
     let (addr, frames) = listen(&machine.host(), 92);
-    let heard = || frames.recv_timeout(Duration::from_secs(20)).ok();
-    let mut guests: Vec<TcpStream> = (0..3).map(|_| connect(&addr)).collect();
-    for (number, raw) in guests.iter_mut().enumerate() {
+    let next_frame = || frames.recv_timeout(Duration::from_secs(20)).ok();
+    let mut clients: Vec<TcpStream> = (0..3).map(|_| connect(&addr)).collect();
+    for (number, raw) in clients.iter_mut().enumerate() {
         raw.write_all(&frame(100_000)).unwrap();
-        assert_eq!(heard(), Some((number, 100_000)));
+        assert_eq!(next_frame(), Some((number, 100_000)));
     }
     assert!(is_closed(&mut connect(&addr)), "a fourth connection is rejected");
     // Two incomplete frames fit in the shared limit. A third gets only the per-connection
     // allowance.
-    guests[0].write_all(&frame(100_000)[..99_000]).unwrap();
-    guests[1].write_all(&frame(100_000)[..99_000]).unwrap();
+    clients[0].write_all(&frame(100_000)[..99_000]).unwrap();
+    clients[1].write_all(&frame(100_000)[..99_000]).unwrap();
     std::thread::sleep(Duration::from_millis(100));
-    guests[2].write_all(&frame(100_000)[..60_000]).unwrap();
+    clients[2].write_all(&frame(100_000)[..60_000]).unwrap();
     std::thread::sleep(Duration::from_millis(100));
-    guests[2].write_all(&frame(100_000)[60_000..99_000]).unwrap();
-    assert!(is_closed(&mut guests[2]));
-    guests[0].write_all(&frame(100_000)[99_000..]).unwrap();
-    assert_eq!(heard(), Some((0, 100_000)));
-    guests[0].write_all(&(100_001u32).to_be_bytes()).unwrap();
-    assert!(is_closed(&mut guests[0]), "a frame over this listener's limit closes the connection");
+    clients[2].write_all(&frame(100_000)[60_000..99_000]).unwrap();
+    assert!(is_closed(&mut clients[2]));
+    clients[0].write_all(&frame(100_000)[99_000..]).unwrap();
+    assert_eq!(next_frame(), Some((0, 100_000)));
+    clients[0].write_all(&(100_001u32).to_be_bytes()).unwrap();
+    assert!(is_closed(&mut clients[0]), "a frame over this listener's limit closes the connection");
 }
 
 /// Large frames queue for a permit at a listener that has buffer space for only one. A permit is
@@ -488,52 +500,52 @@ fn listener_can_have_stricter_limits() {
 /// not block other connections.
 #[test]
 fn large_frame_waits_until_the_previous_one_is_processed() {
-    const GREAT: usize = 5 << 20;
-    let addr = own_addr(91);
-    let bounds = Bounds { connections: 8, frame: GREAT as u64, unfinished: 0, window: 1 << 20 };
-    let (machine, _root) = described("turns", |builder| builder.bounds(&addr, bounds));
+    const LARGE: usize = 5 << 20;
+    let addr = test_addr(91);
+    let bounds = Bounds { connections: 8, frame: LARGE as u64, unfinished: 0, window: 1 << 20 };
+    let (machine, _root) = machine_with("turns", |builder| builder.bounds(&addr, bounds));
     let host = machine.host();
-    let at = addr.clone();
+    let listen_addr = addr.clone();
     let net = host.net();
-    let listener = on(&host, async move { net.listen(&at).await.unwrap() }).unwrap();
+    let listener = run_on(&host, async move { net.listen(&listen_addr).await.unwrap() }).unwrap();
     // Each sender alternates 1-byte frames and large frames, as fast as they are read.
     let senders = [3, 2].map(|times| {
         let mut raw = connect(&addr);
         std::thread::spawn(move || {
             let sent = (0..times).try_for_each(|_| {
                 raw.write_all(&frame(1))?;
-                raw.write_all(&frame(GREAT))
+                raw.write_all(&frame(LARGE))
             });
             (sent.is_ok(), raw)
         })
     });
     let clock = host.clock();
-    let told = on(&host, async move {
+    let finished = run_on(&host, async move {
         let (_a, mut first) = listener.accept().await.unwrap().split();
         let (b, mut second) = listener.accept().await.unwrap().split();
-        let waits = Duration::from_millis(200);
+        let timeout = Duration::from_millis(200);
         let len = |frame: std::io::Result<Option<Chunks>>| frame.unwrap().unwrap().len() as usize;
         assert_eq!((len(first.recv().await), len(second.recv().await)), (1, 1));
 
-        assert_eq!(len(first.recv().await), GREAT);
+        assert_eq!(len(first.recv().await), LARGE);
         // This `recv` times out, which also removes it from the queue for a permit.
         assert!(
-            clock.within(waits, second.recv()).await.is_none(),
+            clock.within(timeout, second.recv()).await.is_none(),
             "the first connection still holds the permit"
         );
         assert_eq!(len(first.recv().await), 1);
-        assert_eq!(len(first.recv().await), GREAT, "no other connection is waiting for the permit");
+        assert_eq!(len(first.recv().await), LARGE, "no other connection is waiting for the permit");
         assert_eq!(len(first.recv().await), 1);
-        assert_eq!(len(second.recv().await), GREAT);
+        assert_eq!(len(second.recv().await), LARGE);
 
         assert!(
-            clock.within(waits, first.recv()).await.is_none(),
+            clock.within(timeout, first.recv()).await.is_none(),
             "the second connection still holds the permit"
         );
         b.abort();
-        assert_eq!(len(first.recv().await), GREAT);
+        assert_eq!(len(first.recv().await), LARGE);
     });
-    assert_eq!(told, Some(()));
+    assert_eq!(finished, Some(()));
     for sender in senders {
         drop(sender.join().unwrap());
     }

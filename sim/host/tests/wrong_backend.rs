@@ -20,7 +20,7 @@ use host::conformance::{CASES, Case, HOLD, Outcome};
 use host::{Chunks, Class, Event, Mono, Wall};
 
 /// Declares the mutations as variants of `Wrong`, with the cases that must detect each one.
-macro_rules! wrongs {
+macro_rules! mutations {
     ($($wrong:ident: $($case:ident),+;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         enum Wrong {
@@ -32,7 +32,7 @@ macro_rules! wrongs {
     };
 }
 
-wrongs! {
+mutations! {
     AppendSaysZero: append_sync_reopen;
     AppendLosesItsLastPart: append_sync_reopen;
     WriteAtTakesOneExtent: write_at_writes_all_extents;
@@ -85,10 +85,10 @@ wrongs! {
 
 use Wrong::*;
 
-use crate::bench::{self, Reboots};
+use crate::bench::{self, RebootMode};
 
 /// The kind of operation behind a ticket, for mutations that alter its result.
-enum Asked {
+enum TrackedOp {
     Append,
     Read(u64),
     Len,
@@ -99,22 +99,22 @@ enum Asked {
     Recv,
 }
 
-struct WrongBackend {
-    right: Arc<dyn Backend>,
-    wrong: Wrong,
-    asked: Mutex<HashMap<Ticket, Asked>>,
+struct MutatedBackend {
+    inner: Arc<dyn Backend>,
+    mutation: Wrong,
+    tracked: Mutex<HashMap<Ticket, TrackedOp>>,
     /// The frame that the wrapper is withholding, per connection.
     held: Mutex<HashMap<ConnId, (Class, Chunks)>>,
     datagrams: Mutex<HashSet<ConnId>>,
     /// Results that are ready, but are withheld until the next poll.
-    late: Mutex<HashMap<Ticket, io::Result<Done>>>,
+    delayed: Mutex<HashMap<Ticket, io::Result<Done>>>,
     collected: AtomicBool,
 }
 
-impl WrongBackend {
+impl MutatedBackend {
     /// Mutates an operation before the inner backend receives it.
-    fn bend(&self, op: Op) -> Op {
-        match (self.wrong, op) {
+    fn mutate_op(&self, op: Op) -> Op {
+        match (self.mutation, op) {
             (AppendLosesItsLastPart, Op::Append { file, data, class }) => {
                 let first = data.parts().next().cloned().unwrap_or_default();
                 Op::Append { file, data: first.into(), class }
@@ -147,36 +147,36 @@ impl WrongBackend {
                 Op::Dial { addr, within, style: Style::Stream }
             }
             (SleepsAreEarly, Op::Sleep { until }) => {
-                let now = self.right.now();
+                let now = self.inner.now();
                 Op::Sleep { until: now + until.since(now) / 2 }
             }
             (SleepsAreLate, Op::Sleep { until }) => {
                 Op::Sleep { until: until + Duration::from_millis(400) }
             }
             (SleepsAreRoundedDown, Op::Sleep { until }) => {
-                let now = self.right.now();
+                let now = self.inner.now();
                 let millis = until.since(now).as_millis() as u64;
                 Op::Sleep { until: now + Duration::from_millis(millis) }
             }
             (SleepsEndInReverse, Op::Sleep { until }) => {
-                let now = self.right.now();
+                let now = self.inner.now();
                 let mirror = Duration::from_millis(200);
                 Op::Sleep { until: now + mirror.saturating_sub(until.since(now)) }
             }
-            (HoldLetsOthersRun, Op::Hold { .. }) => Op::Sleep { until: self.right.now() + HOLD },
+            (HoldLetsOthersRun, Op::Hold { .. }) => Op::Sleep { until: self.inner.now() + HOLD },
             (JoinIsEarly, Op::Join { .. }) | (StoppingIsToldUnasked, Op::Stopping) => Op::Space,
             (StoppingIsNeverTold, Op::Stopping) => Op::Sleep { until: Mono::NEVER },
-            (_, Op::Send { conn, class, frame }) => self.bend_send(conn, class, frame),
+            (_, Op::Send { conn, class, frame }) => self.mutate_send(conn, class, frame),
             (_, op) => op,
         }
     }
 
-    fn bend_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Op {
+    fn mutate_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Op {
         let mut held = self.held.lock().unwrap();
-        match self.wrong {
+        match self.mutation {
             FramesOvertake => match held.remove(&conn) {
                 Some((class_before, before)) => {
-                    let _ = self.right.try_send(conn, class, frame);
+                    let _ = self.inner.try_send(conn, class, frame);
                     Op::Send { conn, class: class_before, frame: before }
                 }
                 None => {
@@ -189,7 +189,7 @@ impl WrongBackend {
                 None => Op::Space,
             },
             FramesComeTwice => {
-                let _ = self.right.try_send(conn, class, frame.clone());
+                let _ = self.inner.try_send(conn, class, frame.clone());
                 Op::Send { conn, class, frame }
             }
             DatagramsAreDamaged if self.datagrams.lock().unwrap().contains(&conn) => {
@@ -204,58 +204,58 @@ impl WrongBackend {
     }
 
     /// Returns the kind of `op` if the current mutation alters its result.
-    fn note(&self, op: &Op) -> Option<Asked> {
-        Some(match (self.wrong, op) {
-            (AppendSaysZero, Op::Append { .. }) => Asked::Append,
-            (ReadPadsTheEnd, Op::ReadAt { len, .. }) => Asked::Read((*len).min(200)),
-            (LenForgetsTheLastByte, Op::Len { .. }) => Asked::Len,
-            (ListIsReversed, Op::List { .. }) => Asked::List,
-            (DatagramsAreDamaged, Op::Dial { style: Style::Datagram, .. }) => Asked::Dial,
-            (DialErrsAtRandom, Op::Dial { .. }) => Asked::Dial,
-            (ListenersPileUp, Op::Listen { .. }) => Asked::Listen,
-            (AcceptFailsOverResets, Op::Accept { .. }) => Asked::Accept,
-            (RecvDroppedLosesAFrame, Op::Recv { .. }) => Asked::Recv,
+    fn classify(&self, op: &Op) -> Option<TrackedOp> {
+        Some(match (self.mutation, op) {
+            (AppendSaysZero, Op::Append { .. }) => TrackedOp::Append,
+            (ReadPadsTheEnd, Op::ReadAt { len, .. }) => TrackedOp::Read((*len).min(200)),
+            (LenForgetsTheLastByte, Op::Len { .. }) => TrackedOp::Len,
+            (ListIsReversed, Op::List { .. }) => TrackedOp::List,
+            (DatagramsAreDamaged, Op::Dial { style: Style::Datagram, .. }) => TrackedOp::Dial,
+            (DialErrsAtRandom, Op::Dial { .. }) => TrackedOp::Dial,
+            (ListenersPileUp, Op::Listen { .. }) => TrackedOp::Listen,
+            (AcceptFailsOverResets, Op::Accept { .. }) => TrackedOp::Accept,
+            (RecvDroppedLosesAFrame, Op::Recv { .. }) => TrackedOp::Recv,
             _ => return None,
         })
     }
 
     /// Mutates the inner backend's result.
-    fn twist(&self, asked: &Asked, outcome: io::Result<Done>) -> io::Result<Done> {
-        match (asked, outcome) {
-            (Asked::Append, Ok(_)) => Ok(Done::Number(0)),
-            (Asked::Read(len), Ok(Done::Data(data))) => {
+    fn mutate_result(&self, tracked: &TrackedOp, outcome: io::Result<Done>) -> io::Result<Done> {
+        match (tracked, outcome) {
+            (TrackedOp::Append, Ok(_)) => Ok(Done::Number(0)),
+            (TrackedOp::Read(len), Ok(Done::Data(data))) => {
                 let mut bytes = data.to_bytes().to_vec();
                 bytes.resize(bytes.len().max(*len as usize), 0);
                 Ok(Done::Data(bytes.into()))
             }
-            (Asked::Len, Ok(Done::Number(len))) => Ok(Done::Number(len.saturating_sub(1))),
-            (Asked::List, Ok(Done::Names(mut names))) => {
+            (TrackedOp::Len, Ok(Done::Number(len))) => Ok(Done::Number(len.saturating_sub(1))),
+            (TrackedOp::List, Ok(Done::Names(mut names))) => {
                 names.reverse();
                 Ok(Done::Names(names))
             }
-            (Asked::Dial, Ok(Done::Conn(conn, peer))) => {
+            (TrackedOp::Dial, Ok(Done::Conn(conn, peer))) => {
                 self.datagrams.lock().unwrap().insert(conn);
                 Ok(Done::Conn(conn, peer))
             }
-            (Asked::Dial, Err(_)) => Err(io::ErrorKind::OutOfMemory.into()),
-            (Asked::Listen, Err(_)) => Ok(Done::Number(u64::MAX)),
-            (Asked::Accept, Ok(_)) => Err(io::ErrorKind::NotConnected.into()),
+            (TrackedOp::Dial, Err(_)) => Err(io::ErrorKind::OutOfMemory.into()),
+            (TrackedOp::Listen, Err(_)) => Ok(Done::Number(u64::MAX)),
+            (TrackedOp::Accept, Ok(_)) => Err(io::ErrorKind::NotConnected.into()),
             (_, outcome) => outcome,
         }
     }
 }
 
 /// Generates methods that delegate to the inner backend unchanged.
-macro_rules! hand_on {
+macro_rules! delegate {
     ($(fn $name:ident($($argument:ident: $kind:ty),*) $(-> $answer:ty)?;)*) => {
         $(fn $name(&self, $($argument: $kind),*) $(-> $answer)? {
-            self.right.$name($($argument),*)
+            self.inner.$name($($argument),*)
         })*
     };
 }
 
-impl Backend for WrongBackend {
-    hand_on! {
+impl Backend for MutatedBackend {
+    delegate! {
         fn name() -> &str;
         fn now() -> Mono;
         fn wall() -> Wall;
@@ -268,112 +268,113 @@ impl Backend for WrongBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let note = self.note(&op);
+        let tracked = self.classify(&op);
         self.collected.fetch_or(matches!(op, Op::Collect), Ordering::SeqCst);
-        let ticket = self.right.submit(self.bend(op));
-        if let Some(note) = note {
-            self.asked.lock().unwrap().insert(ticket, note);
+        let ticket = self.inner.submit(self.mutate_op(op));
+        if let Some(tracked) = tracked {
+            self.tracked.lock().unwrap().insert(ticket, tracked);
         }
         ticket
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        if let Some(outcome) = self.late.lock().unwrap().remove(&ticket) {
+        if let Some(outcome) = self.delayed.lock().unwrap().remove(&ticket) {
             return Poll::Ready(outcome);
         }
-        let Poll::Ready(outcome) = self.right.poll(ticket, cx) else { return Poll::Pending };
-        let asked = self.asked.lock().unwrap().remove(&ticket);
-        Poll::Ready(match asked {
-            Some(Asked::Recv) => {
+        let Poll::Ready(outcome) = self.inner.poll(ticket, cx) else { return Poll::Pending };
+        let tracked = self.tracked.lock().unwrap().remove(&ticket);
+        Poll::Ready(match tracked {
+            Some(TrackedOp::Recv) => {
                 // Withhold the received frame until the next poll, so that a dropped `recv` loses
                 // it.
-                self.late.lock().unwrap().insert(ticket, outcome);
+                self.delayed.lock().unwrap().insert(ticket, outcome);
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            Some(asked) => self.twist(&asked, outcome),
+            Some(tracked) => self.mutate_result(&tracked, outcome),
             None => outcome,
         })
     }
 
     fn forget(&self, ticket: Ticket) {
-        self.asked.lock().unwrap().remove(&ticket);
-        self.late.lock().unwrap().remove(&ticket);
-        self.right.forget(ticket);
+        self.tracked.lock().unwrap().remove(&ticket);
+        self.delayed.lock().unwrap().remove(&ticket);
+        self.inner.forget(ticket);
     }
 
     fn awake(&self) -> Mono {
-        if self.wrong == TimersStandStill { Mono(0) } else { self.right.awake() }
+        if self.mutation == TimersStandStill { Mono(0) } else { self.inner.awake() }
     }
 
     fn parks(&self) -> bool {
-        self.wrong != BlockLetsOthersRun && self.right.parks()
+        self.mutation != BlockLetsOthersRun && self.inner.parks()
     }
 
     fn cancel(&self, task: TaskId) {
-        if self.wrong != CancelDoesNothing {
-            self.right.cancel(task);
+        if self.mutation != CancelDoesNothing {
+            self.inner.cancel(task);
         }
     }
 
     fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError> {
-        match self.right.try_send(conn, class, frame) {
-            Err(TrySendError::Full) if self.wrong == TrySendIsNeverFull => Ok(()),
+        match self.inner.try_send(conn, class, frame) {
+            Err(TrySendError::Full) if self.mutation == TrySendIsNeverFull => Ok(()),
             outcome => outcome,
         }
     }
 
     fn close(&self, conn: ConnId, how: Close) {
-        let how = match (self.wrong, how) {
+        let how = match (self.mutation, how) {
             (HalfCloseResets, Close::Half) => Close::Abort,
             (AbortIsOrderly, Close::Abort) => Close::Half,
             _ => how,
         };
-        self.right.close(conn, how);
+        self.inner.close(conn, how);
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
-        match self.wrong {
+        match self.mutation {
             SilenceIsNoMatter => {}
-            LeisureIsSilence => self.right.close(conn, Close::Abort),
-            _ => self.right.give_up_after(conn, silence),
+            LeisureIsSilence => self.inner.close(conn, Close::Abort),
+            _ => self.inner.give_up_after(conn, silence),
         }
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
-        match self.wrong {
-            RngIgnoresTheKey => self.right.draw_key(stream, 0),
-            RngIgnoresTheStream => self.right.draw_key("", key),
-            _ => self.right.draw_key(stream, key),
+        match self.mutation {
+            RngIgnoresTheKey => self.inner.draw_key(stream, 0),
+            RngIgnoresTheStream => self.inner.draw_key("", key),
+            _ => self.inner.draw_key(stream, key),
         }
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        match (self.wrong, op) {
+        match (self.mutation, op) {
             (ClaimsDoNotGrow, MemoryOp::Resize { .. }) => Ok(0),
             (ClaimsAreKept, MemoryOp::Release { .. }) => Ok(0),
             (CollectionsTakeClaims, MemoryOp::Used) if self.collected.load(Ordering::SeqCst) => {
                 Ok(0)
             }
-            _ => self.right.memory(op),
+            _ => self.inner.memory(op),
         }
     }
 }
 
-fn run(case: &Case, wrong: Wrong) -> Outcome {
-    let dress: bench::Dress = Arc::new(move |right| {
-        Arc::new(WrongBackend {
-            right,
-            wrong,
-            asked: Mutex::default(),
+fn run(case: &Case, mutation: Wrong) -> Outcome {
+    let wrapper: bench::BackendWrapper = Arc::new(move |inner| {
+        Arc::new(MutatedBackend {
+            inner,
+            mutation,
+            tracked: Mutex::default(),
             held: Mutex::default(),
             datagrams: Mutex::default(),
-            late: Mutex::default(),
+            delayed: Mutex::default(),
             collected: AtomicBool::new(false),
         })
     });
-    let reboots = if wrong == OldBootsLiveOn { Reboots::Pretended } else { Reboots::Real };
-    bench::run(case, dress, reboots)
+    let reboot_mode =
+        if mutation == OldBootsLiveOn { RebootMode::Ignored } else { RebootMode::Real };
+    bench::run(case, wrapper, reboot_mode)
 }
 
 fn case(name: &str) -> &'static Case {
@@ -383,7 +384,7 @@ fn case(name: &str) -> &'static Case {
 /// Runs every case through the wrapper, without a mutation.
 #[test]
 fn real_backend_passes_the_conformance_suite() {
-    let broken: Vec<String> = CASES
+    let failures: Vec<String> = CASES
         .iter()
         .filter_map(|case| {
             let start = Instant::now();
@@ -392,7 +393,7 @@ fn real_backend_passes_the_conformance_suite() {
             outcome.err().map(|why| format!("{}: {why}", case.name))
         })
         .collect();
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
@@ -404,12 +405,13 @@ fn every_mutation_is_detected() {
         for _ in 0..4 {
             scope.spawn(|| {
                 loop {
-                    let Some((wrong, name)) = rows.lock().unwrap().next() else { return };
-                    match run(case(name), *wrong) {
-                        Ok(()) => {
-                            missed.lock().unwrap().push(format!("{name} does not detect {wrong:?}"))
-                        }
-                        Err(why) => println!("{wrong:?}: {name}: {why}"),
+                    let Some((mutation, name)) = rows.lock().unwrap().next() else { return };
+                    match run(case(name), *mutation) {
+                        Ok(()) => missed
+                            .lock()
+                            .unwrap()
+                            .push(format!("{name} does not detect {mutation:?}")),
+                        Err(why) => println!("{mutation:?}: {name}: {why}"),
                     }
                 }
             });

@@ -7,17 +7,17 @@ use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status, prefix};
 use crate::judgement::Failure;
 use crate::plan::ProgramOrder;
-use crate::plan::in_lists;
-use crate::ways::{Found, search};
+use crate::plan::uses_lists;
+use crate::ways::{SearchResult, search};
 
 /// The maximum number of candidate results to try.
-const TRIED: usize = 64;
+const MAX_CANDIDATES: usize = 64;
 /// The search budget for each candidate result, in steps.
-const EACH: u64 = 2_000_000;
+const CANDIDATE_BUDGET: u64 = 2_000_000;
 /// The maximum number of operations shown that completed before the failing one was invoked.
-const BEFORE: usize = 4;
+const MAX_PRECEDING: usize = 4;
 /// The maximum number of operations shown that are concurrent with the failing one.
-const BESIDE: usize = 12;
+const MAX_CONCURRENT: usize = 12;
 
 /// The explanation of a linearizability violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,60 +36,68 @@ pub fn account<'a>(part: &'a Part, failure: &Failure) -> Account<'a> {
     let happened = |op: &&Op| op.status != Status::Fail && op.call <= failure.at;
     let others = part.ops.iter().filter(|op| happened(op) && !std::ptr::eq(*op, failing));
     let ended = |op: &&Op| op.end().is_some_and(|end| end < failing.call);
-    let (mut before, mut beside): (Vec<&Op>, Vec<&Op>) = others.partition(ended);
+    let (mut before, mut concurrent): (Vec<&Op>, Vec<&Op>) = others.partition(ended);
     before.sort_by_key(|op| std::cmp::Reverse(op.end()));
-    before.truncate(BEFORE);
+    before.truncate(MAX_PRECEDING);
     // The most recently invoked concurrent operations are the most informative.
-    beside.sort_by_key(|op| std::cmp::Reverse(op.call));
-    let more = beside.len().saturating_sub(BESIDE);
-    beside.truncate(BESIDE);
-    let mut around: Vec<&Op> = before.into_iter().chain(beside).chain([failing]).collect();
+    concurrent.sort_by_key(|op| std::cmp::Reverse(op.call));
+    let more = concurrent.len().saturating_sub(MAX_CONCURRENT);
+    concurrent.truncate(MAX_CONCURRENT);
+    let mut around: Vec<&Op> = before.into_iter().chain(concurrent).chain([failing]).collect();
     around.sort_by_key(|op| op.call);
-    Account { around, more, possible: possible(part, &ProgramOrder::new(), failure) }
+    Account { around, more, possible: legal_results(part, &ProgramOrder::new(), failure) }
 }
 
 /// Returns the results that the failing operation could legally have returned.
-pub(crate) fn possible(part: &Part, order: &ProgramOrder, failure: &Failure) -> Vec<String> {
-    let cut = prefix(part, failure.at);
+pub(crate) fn legal_results(part: &Part, order: &ProgramOrder, failure: &Failure) -> Vec<String> {
+    let truncated = prefix(part, failure.at);
     let failing = &part.ops[failure.op];
-    let Some(at) = cut.ops.iter().position(|op| op.id == failing.id && op.call == failing.call)
+    let Some(at) =
+        truncated.ops.iter().position(|op| op.id == failing.id && op.call == failing.call)
     else {
         return Vec::new();
     };
     let with = |action: Action| {
-        let mut part = cut.clone();
+        let mut part = truncated.clone();
         part.ops[at].action = action;
         part
     };
-    let fits = |action: &Action| {
-        matches!(search(&with(action.clone()), order, &mut EACH.clone()), Found::Order(_))
+    let is_legal = |action: &Action| {
+        matches!(
+            search(&with(action.clone()), order, &mut CANDIDATE_BUDGET.clone()),
+            SearchResult::Order(_)
+        )
     };
     let actions: Vec<Action> = match &failing.action {
         Action::Read(_) => {
-            let values = values(&cut, &with(Action::Read(None)), order);
+            let values = candidate_values(&truncated, &with(Action::Read(None)), order);
             values.into_iter().map(|value| Action::Read(Some(value))).collect()
         }
         Action::Append(item, _) => {
-            (0..TRIED as u64).map(|at| Action::Append(item.clone(), Some(at))).collect()
+            (0..MAX_CANDIDATES as u64).map(|at| Action::Append(item.clone(), Some(at))).collect()
         }
         Action::Cas(old, new, _) => {
             [true, false].map(|done| Action::Cas(old.clone(), new.clone(), Some(done))).to_vec()
         }
         Action::Write(_) => Vec::new(),
     };
-    actions.iter().filter(|action| fits(action)).map(Action::to_string).collect()
+    actions.iter().filter(|action| is_legal(action)).map(Action::to_string).collect()
 }
 
 /// Returns candidate results for a read: the initial value, the final value of one linearization of
 /// the other operations, and every value that they wrote or read.
-fn values(cut: &Part, free: &Part, program: &ProgramOrder) -> Vec<Datum> {
-    let mut values = vec![cut.init.clone()];
-    if let Found::Order(order) = search(free, program, &mut EACH.clone()) {
-        let lists = in_lists(cut);
-        let last = order.iter().fold(cut.init.clone(), |value, i| after(&value, cut, *i, lists));
+fn candidate_values(truncated: &Part, unconstrained: &Part, program: &ProgramOrder) -> Vec<Datum> {
+    let mut values = vec![truncated.init.clone()];
+    if let SearchResult::Order(order) =
+        search(unconstrained, program, &mut CANDIDATE_BUDGET.clone())
+    {
+        let lists = uses_lists(truncated);
+        let last = order
+            .iter()
+            .fold(truncated.init.clone(), |value, i| value_after(&value, truncated, *i, lists));
         values.push(last);
     }
-    for op in cut.ops.iter().filter(|op| op.status != Status::Fail) {
+    for op in truncated.ops.iter().filter(|op| op.status != Status::Fail) {
         match &op.action {
             Action::Read(Some(found)) => values.push(found.clone()),
             Action::Write(value) | Action::Cas(_, value, _) => values.push(value.clone()),
@@ -98,11 +106,11 @@ fn values(cut: &Part, free: &Part, program: &ProgramOrder) -> Vec<Datum> {
     }
     values.sort();
     values.dedup();
-    values.truncate(TRIED);
+    values.truncate(MAX_CANDIDATES);
     values
 }
 
-fn after(value: &Datum, part: &Part, op: usize, lists: bool) -> Datum {
+fn value_after(value: &Datum, part: &Part, op: usize, lists: bool) -> Datum {
     match &part.ops[op].action {
         Action::Read(_) => value.clone(),
         Action::Write(value) => value.clone(),

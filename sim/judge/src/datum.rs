@@ -164,7 +164,7 @@ impl State {
     }
 
     /// Returns the hashes of all prefixes of a string or list, starting with the empty prefix.
-    pub(crate) fn beginnings(datum: &Datum) -> Vec<u128> {
+    pub(crate) fn prefix_hashes(datum: &Datum) -> Vec<u128> {
         let mut state = match datum {
             Datum::Text(_) => State::EMPTY_TEXT,
             Datum::List(_) => State::EMPTY_LIST,
@@ -222,7 +222,7 @@ mod tests {
         #[test]
         fn prefix_hashes_match_hashes_of_prefixes(text in "[ab]{0,6}", cut in 0_usize..7) {
             let cut = cut.min(text.len());
-            let begins = State::beginnings(&Datum::Text(text.clone()));
+            let begins = State::prefix_hashes(&Datum::Text(text.clone()));
             prop_assert_eq!(begins.len(), text.len() + 1);
             let head = Datum::Text(text[..cut].to_string());
             prop_assert_eq!(begins[cut], State::of(&head).hash);

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::history::{Part, Status, prefix};
 use crate::plan::ProgramOrder;
-use crate::ways::{Found, search};
+use crate::ways::{SearchResult, search};
 
 /// The verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,16 +58,16 @@ pub struct Decision {
 /// Checks one subhistory for linearizability, deducting the steps used from `budget`.
 pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
     match search(part, &ProgramOrder::new(), budget) {
-        Found::Order(_) => Ruling::Linearizable,
-        Found::None { .. } => Ruling::Violated,
-        Found::Budget => Ruling::Unknown,
+        SearchResult::Order(_) => Ruling::Linearizable,
+        SearchResult::None { .. } => Ruling::Violated,
+        SearchResult::BudgetExhausted => Ruling::Unknown,
     }
 }
 
 /// Returns a linearization of a subhistory as operation indices, if one is found within `budget`.
 pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
     match search(part, &ProgramOrder::new(), budget) {
-        Found::Order(order) => Some(order),
+        SearchResult::Order(order) => Some(order),
         _ => None,
     }
 }
@@ -77,22 +77,23 @@ pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
 pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_key(|i| parts[*i].ops.len());
-    let mut left = budget;
-    let mut spare = budget;
+    let mut search_budget = budget;
+    let mut bisection_budget = budget;
     let mut verdict = Ruling::Linearizable;
     let mut failure: Option<Failure> = None;
     for i in order {
-        match search(&parts[i], &ProgramOrder::new(), &mut left) {
-            Found::Order(_) => {}
-            Found::Budget => {
-                left = 0;
+        match search(&parts[i], &ProgramOrder::new(), &mut search_budget) {
+            SearchResult::Order(_) => {}
+            SearchResult::BudgetExhausted => {
+                search_budget = 0;
                 if verdict == Ruling::Linearizable {
                     verdict = Ruling::Unknown;
                 }
             }
-            Found::None { reached } => {
+            SearchResult::None { reached } => {
                 verdict = Ruling::Violated;
-                let (op, at) = first_failure(&parts[i], &ProgramOrder::new(), reached, &mut spare);
+                let (op, at) =
+                    first_failure(&parts[i], &ProgramOrder::new(), reached, &mut bisection_budget);
                 if failure.as_ref().is_none_or(|known| at < known.at) {
                     failure = Some(Failure { part: i, op, at });
                 }
@@ -114,7 +115,7 @@ pub(crate) fn first_failure(
     let mut ends: Vec<(i64, usize)> = ends.collect();
     ends.sort_unstable();
     let fails = |at: i64, budget: &mut u64| {
-        matches!(search(&prefix(part, at), order, budget), Found::None { .. })
+        matches!(search(&prefix(part, at), order, budget), SearchResult::None { .. })
     };
     // Prefixes that end before `low` are linearizable. The prefix that ends at `high` is not.
     let mut low = ends.partition_point(|(at, _)| *at < reached);
@@ -167,9 +168,10 @@ pub struct Judgement {
 }
 
 /// Returns the id of the operation whose completion confirms an anomaly.
-fn dated_by(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
-    let dates = |op: &&crate::kafka::KafkaOp| op.status == Status::Ok && op.ret == Some(anomaly.at);
-    ops.iter().find(dates).map_or_else(|| anomaly.op.clone(), |op| op.id.clone())
+fn confirming_op(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
+    let confirms =
+        |op: &&crate::kafka::KafkaOp| op.status == Status::Ok && op.ret == Some(anomaly.at);
+    ops.iter().find(confirms).map_or_else(|| anomaly.op.clone(), |op| op.id.clone())
 }
 
 impl History {
@@ -190,7 +192,7 @@ impl History {
                 Judgement {
                     verdict,
                     prefix_events: first.map(|a| events_up_to(a.at)),
-                    op: first.map(|a| dated_by(ops, a)),
+                    op: first.map(|a| confirming_op(ops, a)),
                     anomalies,
                     failure: None,
                 }

@@ -78,7 +78,7 @@ pub struct Anomaly {
 }
 
 /// An observation of `value` at some offset, by operation `op`, which completed at position `at`.
-struct Seen<'a> {
+struct Observation<'a> {
     value: &'a Datum,
     at: i64,
     op: &'a Value,
@@ -88,14 +88,14 @@ struct Seen<'a> {
 #[derive(Default)]
 struct Partition<'a> {
     /// The first observation of each offset.
-    offsets: BTreeMap<i64, Seen<'a>>,
+    offsets: BTreeMap<i64, Observation<'a>>,
     /// Each offset's index among the observed offsets.
     ranks: BTreeMap<i64, usize>,
     /// The first offset at which each value was observed.
     values: BTreeMap<&'a Datum, i64>,
     polled: BTreeMap<&'a Datum, ()>,
     /// The highest offset polled.
-    top: Option<i64>,
+    max_polled: Option<i64>,
 }
 
 /// Returns all anomalies, ordered by the position that confirms them, with one entry per type and
@@ -110,7 +110,7 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
         match &op.action {
             Action::Send(name, value, Some(offset)) => {
                 let partition = partitions.entry(name).or_default();
-                partition.names(name, *offset, value, op, &mut found);
+                partition.observe(name, *offset, value, op, &mut found);
             }
             Action::Send(name, ..) => {
                 partitions.entry(name).or_default();
@@ -118,9 +118,9 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
             Action::Poll(records) => {
                 for (name, offset, value) in records {
                     let partition = partitions.entry(name).or_default();
-                    partition.names(name, *offset, value, op, &mut found);
+                    partition.observe(name, *offset, value, op, &mut found);
                     partition.polled.insert(value, ());
-                    partition.top = partition.top.max(Some(*offset));
+                    partition.max_polled = partition.max_polled.max(Some(*offset));
                 }
             }
         }
@@ -128,12 +128,12 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
     for partition in partitions.values_mut() {
         partition.ranks = partition.offsets.keys().copied().zip(0..).collect();
     }
-    let passes = passes(&done);
-    never_polled(&done, &partitions, &passes, &mut found);
-    let asked = asked(ops);
-    never_sent(&asked, &done, &mut found);
-    beyond_end(&asked, &done, &passes, &mut found);
-    out_of_order(ops, &asked, &partitions, &mut found);
+    let progress = poll_progress(&done);
+    never_polled(&done, &partitions, &progress, &mut found);
+    let first_sends = first_sends(ops);
+    never_sent(&first_sends, &done, &mut found);
+    beyond_end(&first_sends, &done, &progress, &mut found);
+    out_of_order(ops, &first_sends, &partitions, &mut found);
     found.sort_by(|a, b| (a.at, a.name).cmp(&(b.at, b.name)));
     found.dedup_by(|a, b| (a.name, &a.op) == (b.name, &b.op));
     found
@@ -142,7 +142,7 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
 impl<'a> Partition<'a> {
     /// Records that `op` observed `value` at `offset`, and reports conflicts with earlier
     /// observations.
-    fn names(
+    fn observe(
         &mut self,
         name: &str,
         offset: i64,
@@ -151,23 +151,23 @@ impl<'a> Partition<'a> {
         found: &mut Vec<Anomaly>,
     ) {
         let at = op.ret.unwrap_or(i64::MAX);
-        let mut wrong = |name, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
+        let mut report = |name, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
         match self.offsets.get(&offset) {
             Some(known) if known.value != value => {
                 let first = known.value;
                 let by = known.op;
                 let text = format!("{name}@{offset} is {value}; operation {by} observed {first}");
-                wrong("inconsistent-offsets", text);
+                report("inconsistent-offsets", text);
             }
             Some(_) => {}
             None => {
-                self.offsets.insert(offset, Seen { value, at, op: &op.id });
+                self.offsets.insert(offset, Observation { value, at, op: &op.id });
             }
         }
         match self.values.get(value) {
             Some(known) if *known != offset => {
                 let text = format!("{value} appears at both {name}@{known} and {name}@{offset}");
-                wrong("duplicate", text);
+                report("duplicate", text);
             }
             Some(_) => {}
             None => {
@@ -177,7 +177,7 @@ impl<'a> Partition<'a> {
     }
 
     /// Returns the first observed offset strictly between `a` and `b`.
-    fn between(&self, a: i64, b: i64) -> Option<(i64, &Seen<'a>)> {
+    fn between(&self, a: i64, b: i64) -> Option<(i64, &Observation<'a>)> {
         let after = self.offsets.range(a.saturating_add(1)..b).next();
         after.map(|(offset, seen)| (*offset, seen))
     }
@@ -187,7 +187,7 @@ impl<'a> Partition<'a> {
 fn never_polled(
     done: &[&KafkaOp],
     partitions: &BTreeMap<&str, Partition<'_>>,
-    passes: &Passes<'_>,
+    progress: &PollProgress<'_>,
     found: &mut Vec<Anomaly>,
 ) {
     let end = done.last().and_then(|op| op.ret).unwrap_or(i64::MAX);
@@ -198,15 +198,15 @@ fn never_polled(
             continue;
         }
         let acked = op.ret.unwrap_or(end);
-        let below = offset.filter(|offset| partition.top.is_some_and(|top| *offset <= top));
+        let below = offset.filter(|offset| partition.max_polled.is_some_and(|top| *offset <= top));
         let Some(offset) = below else {
             let text = format!("{value} was acknowledged in {name} and never polled");
             found.push(Anomaly { name: "unseen", op: op.id.clone(), at: end, text });
             continue;
         };
         // The first poll that reached the offset or went beyond it.
-        let passes = &passes[name.as_str()];
-        let (_, passed, by) = &passes[passes.partition_point(|(top, ..)| *top < offset)];
+        let progress = &progress[name.as_str()];
+        let (_, passed, by) = &progress[progress.partition_point(|(top, ..)| *top < offset)];
         let (at, shows) = if *passed > acked { (*passed, *by) } else { (acked, &op.id) };
         let text = format!("{value} at {name}@{offset} was acknowledged, but polls skipped it");
         found.push(Anomaly { name: "lost-write", op: shows.clone(), at, text });
@@ -215,42 +215,42 @@ fn never_polled(
 
 /// For each partition, the polls that reached a new highest offset: (offset, completion position,
 /// operation id).
-type Passes<'a> = BTreeMap<&'a str, Vec<(i64, i64, &'a Value)>>;
+type PollProgress<'a> = BTreeMap<&'a str, Vec<(i64, i64, &'a Value)>>;
 
-fn passes<'a>(done: &[&'a KafkaOp]) -> Passes<'a> {
-    let mut passes: Passes<'a> = BTreeMap::new();
+fn poll_progress<'a>(done: &[&'a KafkaOp]) -> PollProgress<'a> {
+    let mut progress: PollProgress<'a> = BTreeMap::new();
     for op in done {
         let Action::Poll(records) = &op.action else { continue };
         for (name, offset, _) in records {
-            let steps = passes.entry(name).or_default();
+            let steps = progress.entry(name).or_default();
             if steps.last().is_none_or(|(top, ..)| top < offset) {
                 steps.push((*offset, op.ret.unwrap_or(i64::MAX), &op.id));
             }
         }
     }
-    passes
+    progress
 }
 
 /// The position of the first send invocation for each partition and value.
-type Asked<'a> = BTreeMap<(&'a str, &'a Datum), i64>;
+type FirstSends<'a> = BTreeMap<(&'a str, &'a Datum), i64>;
 
-fn asked(ops: &[KafkaOp]) -> Asked<'_> {
-    let mut asked = Asked::new();
+fn first_sends(ops: &[KafkaOp]) -> FirstSends<'_> {
+    let mut first_sends = FirstSends::new();
     // Failed sends never took effect.
     for op in ops.iter().filter(|op| op.status != Status::Fail) {
         let Action::Send(name, value, _) = &op.action else { continue };
-        let first = asked.entry((name, value)).or_insert(op.call);
+        let first = first_sends.entry((name, value)).or_insert(op.call);
         *first = op.call.min(*first);
     }
-    asked
+    first_sends
 }
 
 /// Reports polled records that had not been sent.
-fn never_sent(asked: &Asked<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
+fn never_sent(first_sends: &FirstSends<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
     for op in done {
         let (Action::Poll(records), Some(at)) = (&op.action, op.ret) else { continue };
         for (name, offset, value) in records {
-            let text = match asked.get(&(name.as_str(), value)) {
+            let text = match first_sends.get(&(name.as_str(), value)) {
                 Some(call) if *call <= at => continue,
                 Some(_) => format!("{value} was polled at {name}@{offset} before it was sent"),
                 None => format!(
@@ -264,13 +264,18 @@ fn never_sent(asked: &Asked<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
 
 /// Reports polls beyond the end of the log. A later send must be appended after every existing
 /// record.
-fn beyond_end(asked: &Asked<'_>, done: &[&KafkaOp], passes: &Passes<'_>, found: &mut Vec<Anomaly>) {
+fn beyond_end(
+    first_sends: &FirstSends<'_>,
+    done: &[&KafkaOp],
+    progress: &PollProgress<'_>,
+    found: &mut Vec<Anomaly>,
+) {
     for op in done {
         let (Action::Send(name, value, Some(offset)), Some(at)) = (&op.action, op.ret) else {
             continue;
         };
-        let steps = passes.get(name.as_str()).map_or(&[][..], Vec::as_slice);
-        let first = asked[&(name.as_str(), value)];
+        let steps = progress.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+        let first = first_sends[&(name.as_str(), value)];
         let before = steps.partition_point(|(_, polled, _)| *polled < first);
         let Some((top, _, by)) = steps[..before].last().filter(|(top, ..)| top >= offset) else {
             continue;
@@ -285,7 +290,7 @@ fn beyond_end(asked: &Asked<'_>, done: &[&KafkaOp], passes: &Passes<'_>, found: 
 /// invocation order.
 fn out_of_order(
     ops: &[KafkaOp],
-    asked: &Asked<'_>,
+    first_sends: &FirstSends<'_>,
     partitions: &BTreeMap<&str, Partition<'_>>,
     found: &mut Vec<Anomaly>,
 ) {
@@ -304,13 +309,13 @@ fn out_of_order(
             }
             continue;
         };
-        let mut wrong = |name, at, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
+        let mut report = |name, at, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
         match (&op.action, &op.client) {
             (Action::Send(name, value, Some(offset)), Some(client)) => {
                 let last = sent.insert((client, name), *offset);
-                let again = asked[&(name.as_str(), value)] < op.call;
+                let is_resend = first_sends[&(name.as_str(), value)] < op.call;
                 if let Some(last) = last.filter(|last| last >= offset) {
-                    if again {
+                    if is_resend {
                         sent.insert((client, name), last);
                         continue;
                     }
@@ -318,7 +323,7 @@ fn out_of_order(
                         "{value} was assigned {name}@{offset} after the same client's send at \
                          {name}@{last}"
                     );
-                    wrong("nonmonotonic-send", at, text);
+                    report("nonmonotonic-send", at, text);
                 }
             }
             (Action::Poll(records), client) => {
@@ -333,7 +338,7 @@ fn out_of_order(
                     let Some((last, before)) = last else { continue };
                     if *offset <= last {
                         let text = format!("{name}@{offset} was polled after {name}@{last}");
-                        wrong("nonmonotonic-poll", at, text);
+                        report("nonmonotonic-poll", at, text);
                     } else if before == lost
                         && let Some((skipped, seen)) =
                             partitions[name.as_str()].between(last, *offset)
@@ -341,7 +346,7 @@ fn out_of_order(
                         let text = format!(
                             "polls jumped from {name}@{last} to @{offset}, skipping @{skipped}"
                         );
-                        wrong("poll-skip", at.max(seen.at), text);
+                        report("poll-skip", at.max(seen.at), text);
                     }
                 }
             }
@@ -365,6 +370,6 @@ pub const ANOMALIES: [&str; 9] = [
 
 /// Returns the distinct types among `anomalies`.
 pub fn names(anomalies: &[Anomaly]) -> Vec<&'static str> {
-    let there = |name: &&&str| anomalies.iter().any(|a| a.name == **name);
-    ANOMALIES.iter().filter(there).copied().collect()
+    let present = |name: &&&str| anomalies.iter().any(|a| a.name == **name);
+    ANOMALIES.iter().filter(present).copied().collect()
 }

@@ -27,7 +27,7 @@ use crate::judgement::{Content, History};
 use crate::kafka::{self, KafkaOp};
 
 /// The maximum number of operations in a history.
-const OPS: usize = 1_000_000;
+const MAX_OPS: usize = 1_000_000;
 
 /// The supported format version.
 const FORMAT: u64 = 1;
@@ -55,7 +55,7 @@ const MODELS: [(&str, Model); 5] = [
 ];
 
 impl Model {
-    fn words(self) -> &'static [&'static str] {
+    fn op_names(self) -> &'static [&'static str] {
         match self {
             Model::Register => &["read", "write"],
             Model::CasRegister => &["read", "write", "cas"],
@@ -73,7 +73,7 @@ impl Model {
 pub fn parse(line: &str) -> Result<History, String> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string()) };
-    readable(&line)?;
+    check_format(&line)?;
     let id = id(&line)?;
     let model = model(&line)?;
     let nil_is_absent = nil_is_absent(&line)?;
@@ -122,15 +122,17 @@ pub(crate) fn nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
 
 pub(crate) fn ops(line: &Map<String, Value>) -> Result<&[Value], String> {
     Ok(match line.get("ops") {
-        Some(Value::Array(ops)) if ops.len() <= OPS => ops,
-        Some(Value::Array(ops)) => return Err(format!("{} ops; the maximum is {OPS}", ops.len())),
+        Some(Value::Array(ops)) if ops.len() <= MAX_OPS => ops,
+        Some(Value::Array(ops)) => {
+            return Err(format!("{} ops; the maximum is {MAX_OPS}", ops.len()));
+        }
         Some(_) => return Err("`ops` is not a list".to_string()),
         None => return Err("`ops` is missing".to_string()),
     })
 }
 
 /// Checks that the line has the supported format version and no unknown fields.
-pub(crate) fn readable(line: &Map<String, Value>) -> Result<(), String> {
+pub(crate) fn check_format(line: &Map<String, Value>) -> Result<(), String> {
     match line.get("format") {
         None => {}
         Some(format) if format.as_u64() == Some(FORMAT) => {}
@@ -141,10 +143,10 @@ pub(crate) fn readable(line: &Map<String, Value>) -> Result<(), String> {
             ));
         }
     }
-    known(line, &FIELDS)
+    check_fields(line, &FIELDS)
 }
 
-fn known(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
+fn check_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
     match object.keys().find(|name| !fields.contains(&name.as_str())) {
         Some(name) => Err(format!("unknown field `{name}`; expected one of {}", fields.join(", "))),
         None => Ok(()),
@@ -164,7 +166,7 @@ fn model(line: &Map<String, Value>) -> Result<Model, String> {
 }
 
 /// A parsed operation that a model has not yet interpreted.
-pub(crate) struct Raw<'a> {
+pub(crate) struct RawOp<'a> {
     pub id: &'a Value,
     pub client: Option<String>,
     pub key: Option<String>,
@@ -176,24 +178,24 @@ pub(crate) struct Raw<'a> {
     pub status: Status,
 }
 
-impl Raw<'_> {
+impl RawOp<'_> {
     /// Whether the operation completed `ok`, so that its result is valid.
-    fn answered(&self) -> bool {
+    fn is_ok(&self) -> bool {
         self.status == Status::Ok
     }
 
     /// Builds the operation from its interpreted action.
-    fn asks<A>(&self, action: A) -> Op<A> {
+    fn to_op<A>(&self, action: A) -> Op<A> {
         let id = self.id.clone();
         let client = self.client.clone();
         Op { id, client, action, call: self.call, ret: self.ret, status: self.status }
     }
 }
 
-pub(crate) fn raw(op: &Value) -> Result<Raw<'_>, String> {
+pub(crate) fn raw(op: &Value) -> Result<RawOp<'_>, String> {
     let Value::Object(op) = op else { return Err("not an object".to_string()) };
-    known(op, &OP_FIELDS)?;
-    let word = |name: &str| match op.get(name) {
+    check_fields(op, &OP_FIELDS)?;
+    let string_field = |name: &str| match op.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(value.to_string())),
@@ -234,9 +236,9 @@ pub(crate) fn raw(op: &Value) -> Result<Raw<'_>, String> {
         Some(_) => return Err("`in` is not a list".to_string()),
     };
     let out = op.get("out").unwrap_or(&Value::Null);
-    let client = word("client")?;
-    let key = word("key")?;
-    Ok(Raw { id, client, key, f, input, out, call, ret, status })
+    let client = string_field("client")?;
+    let key = string_field("key")?;
+    Ok(RawOp { id, client, key, f, input, out, call, ret, status })
 }
 
 struct Reader {
@@ -245,7 +247,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn content(&self, init: &Value, ops: &[Raw<'_>]) -> Result<Content, String> {
+    fn content(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<Content, String> {
         if self.model == Model::Kafka {
             return Ok(Content::Kafka(self.partitions(ops)?));
         }
@@ -257,7 +259,7 @@ impl Reader {
             let init = self.init(init, key)?;
             let empty = || Part { key: key.map(str::to_string), init, ops: Vec::new() };
             let part = parts.entry(key).or_insert_with(empty);
-            part.ops.push(op.asks(action));
+            part.ops.push(op.to_op(action));
         }
         if parts.is_empty() {
             self.init(init, None)?;
@@ -281,18 +283,18 @@ impl Reader {
     }
 
     /// Returns the operation's arguments, or an error unless there are exactly `N`.
-    fn arguments<'a, const N: usize>(&self, op: &Raw<'a>) -> Result<&'a [Value; N], String> {
+    fn arguments<'a, const N: usize>(&self, op: &RawOp<'a>) -> Result<&'a [Value; N], String> {
         let count = op.input.len();
         op.input.try_into().map_err(|_| format!("`{}` takes {N} values in `in`, not {count}", op.f))
     }
 
     fn unknown<T>(&self, f: &str) -> Result<T, String> {
-        let all = self.model.words().join(", ");
+        let all = self.model.op_names().join(", ");
         Err(format!("unknown operation `{f}` for this model; expected one of {all}"))
     }
 
-    fn action(&self, op: &Raw<'_>) -> Result<Action, String> {
-        if !self.model.words().contains(&op.f) {
+    fn action(&self, op: &RawOp<'_>) -> Result<Action, String> {
+        if !self.model.op_names().contains(&op.f) {
             return self.unknown(op.f);
         }
         match op.f {
@@ -313,7 +315,7 @@ impl Reader {
                 let done = match op.out {
                     Value::Bool(done) => Some(*done),
                     Value::Null => None,
-                    _ if !op.answered() => None,
+                    _ if !op.is_ok() => None,
                     other => return Err(format!("a cas must return true or false, not {other}")),
                 };
                 Ok(Action::Cas(Datum::of(old), Datum::of(new), done))
@@ -321,9 +323,9 @@ impl Reader {
         }
     }
 
-    fn read(&self, op: &Raw<'_>) -> Result<Action, String> {
+    fn read(&self, op: &RawOp<'_>) -> Result<Action, String> {
         let found = match (self.model, op.out) {
-            _ if !op.answered() => None,
+            _ if !op.is_ok() => None,
             (_, Value::Null) if !self.nil_is_absent => None,
             (Model::Log, Value::Null) => Some(Datum::List(Vec::new())),
             (Model::Log, Value::Array(_)) => Some(Datum::of(op.out)),
@@ -335,16 +337,16 @@ impl Reader {
         Ok(Action::Read(found))
     }
 
-    fn position(&self, op: &Raw<'_>) -> Result<Option<u64>, String> {
-        if self.model != Model::Log || !op.answered() || op.out.is_null() {
+    fn position(&self, op: &RawOp<'_>) -> Result<Option<u64>, String> {
+        if self.model != Model::Log || !op.is_ok() || op.out.is_null() {
             return Ok(None);
         }
-        let told = op.out.as_u64().map(Some);
-        told.ok_or(format!("an append must return a non-negative position, not {}", op.out))
+        let position = op.out.as_u64().map(Some);
+        position.ok_or(format!("an append must return a non-negative position, not {}", op.out))
     }
 
     /// Parses Kafka operations. If keys are topics, each partition name is prefixed with its topic.
-    fn partitions(&self, ops: &[Raw<'_>]) -> Result<Vec<KafkaOp>, String> {
+    fn partitions(&self, ops: &[RawOp<'_>]) -> Result<Vec<KafkaOp>, String> {
         let read = |(i, op)| self.kafka(op).map_err(|why| format!("op {}: {why}", i + 1));
         let mut read: Vec<KafkaOp> = ops.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         let named = |keyed: bool| {
@@ -359,23 +361,23 @@ impl Reader {
         Ok(read)
     }
 
-    fn kafka(&self, op: &Raw<'_>) -> Result<KafkaOp, String> {
+    fn kafka(&self, op: &RawOp<'_>) -> Result<KafkaOp, String> {
         let action = match op.f {
             "send" => {
                 let [partition, value] = self.arguments(op)?;
                 // Clients report -1 or -1001 when the broker returned no offset, as with acks=0.
                 let none = op.out.is_null() || op.out.as_i64().is_some_and(|offset| offset < 0);
-                let told = op.answered() && !none;
-                let offset = told.then(|| offset(op.out)).transpose()?;
+                let has_offset = op.is_ok() && !none;
+                let offset = has_offset.then(|| offset(op.out)).transpose()?;
                 kafka::Action::Send(partition_name(partition)?, Datum::of(value), offset)
             }
             "poll" => {
                 self.arguments::<0>(op)?;
-                kafka::Action::Poll(if op.answered() { records(op)? } else { Vec::new() })
+                kafka::Action::Poll(if op.is_ok() { records(op)? } else { Vec::new() })
             }
             other => return self.unknown(other),
         };
-        Ok(op.asks(action))
+        Ok(op.to_op(action))
     }
 }
 
@@ -394,7 +396,7 @@ fn offset(value: &Value) -> Result<i64, String> {
         .ok_or(format!("invalid offset {value}; expected a non-negative integer, or null for none"))
 }
 
-fn records(op: &Raw<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
+fn records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
     let wrong = || "a poll must return a list of [partition, offset, value]".to_string();
     match op.out {
         Value::Null => Ok(Vec::new()),

@@ -46,15 +46,15 @@ pub(crate) struct Task {
     pub effect: u32,
     pub needs: Option<u32>,
     pub wants: Option<u32>,
-    pub makes: Option<u32>,
+    pub produces: Option<u32>,
     /// The expected value of a compare-and-set that failed or has no result. It is a no-op only if
     /// the current value differs.
-    pub shuns: Option<u32>,
+    pub avoids: Option<u32>,
     /// Whether the operation has a result that constrains the order.
-    pub bound: bool,
+    pub has_result: bool,
     /// For a write or compare-and-set in a history with appends: the paths that its value is a
     /// prefix of.
-    pub begins: Vec<u32>,
+    pub prefix_of: Vec<u32>,
     /// For a write or append in a history with both: the paths that may contain its value.
     pub used: Vec<u32>,
     /// For a read in a history with appends: the index of its path.
@@ -64,7 +64,7 @@ pub(crate) struct Task {
 /// A read result in a history with appends, and the ways to build it.
 pub(crate) struct Path {
     pub state: State,
-    pub begins: Vec<u128>,
+    pub prefix_hashes: Vec<u128>,
     /// Appends that may build the result, as (length before, effect, length after). Set only if the
     /// history also has writes.
     pub steps: Vec<(u32, u32, u32)>,
@@ -74,7 +74,7 @@ pub(crate) struct Path {
 
 impl Path {
     /// Whether appends could turn `state` into this read result.
-    pub(crate) fn continues(&self, state: State) -> bool {
+    pub(crate) fn is_reachable_from(&self, state: State) -> bool {
         let shape = state.shape;
         let found = self.state;
         state == found
@@ -83,7 +83,7 @@ impl Path {
                 Shape::List if shape == Shape::Scalar => true,
                 Shape::List if shape == Shape::Text && state.len > 0 => true,
                 Shape::Text | Shape::List => {
-                    let begin = self.begins.get(state.len as usize);
+                    let begin = self.prefix_hashes.get(state.len as usize);
                     shape == found.shape && begin == Some(&state.hash)
                 }
                 _ => false,
@@ -99,13 +99,13 @@ pub(crate) struct Plan {
     pub classes: usize,
     pub effects: usize,
     /// Whether anything is appended.
-    pub grows: bool,
+    pub has_appends: bool,
     /// Whether appending to an absent value gives a list even if the item is a string.
     pub lists: bool,
     /// Whether no result depends on two values being different.
-    pub plain: bool,
+    pub equality_only: bool,
     /// Whether each task's `prefix_of` was computed.
-    pub bases: bool,
+    pub has_prefixes: bool,
     /// Whether the history has both appends and writes, and each task's `used` was computed.
     pub mixed: bool,
     pub paths: Vec<Path>,
@@ -117,7 +117,7 @@ pub(crate) struct Plan {
 
 /// The maximum number of (read, write) pairs for which it is worth computing which writes are
 /// prefixes of which reads.
-const PAIRS: usize = 4_000_000;
+const MAX_PREFIX_PAIRS: usize = 4_000_000;
 
 impl Plan {
     pub(crate) fn of(part: &Part, order: &ProgramOrder) -> Plan {
@@ -128,10 +128,10 @@ impl Plan {
             init_class: 0,
             classes: 0,
             effects: 0,
-            grows,
-            lists: grows && in_lists(part),
-            plain: true,
-            bases: true,
+            has_appends: grows,
+            lists: grows && uses_lists(part),
+            equality_only: true,
+            has_prefixes: true,
             mixed: false,
             paths: Vec::new(),
             reads: Vec::new(),
@@ -140,11 +140,11 @@ impl Plan {
         for (source, op) in part.ops.iter().enumerate() {
             plan.tasks.extend(task(source, op));
         }
-        plan.number();
+        plan.assign_ids();
         plan.drop_unwanted();
         program_order::link(&mut plan.tasks, order);
         if grows {
-            plan.trace(part);
+            plan.build_paths(part);
         }
         plan
     }
@@ -166,17 +166,17 @@ impl Plan {
 
     /// Detects results that no order can explain: a required value is not produced in time, or two
     /// appends returned the same position.
-    pub(crate) fn hopeless(&self) -> Option<i64> {
-        if self.positions.values().any(|told| *told > 1) {
+    pub(crate) fn trivial_violation(&self) -> Option<i64> {
+        if self.positions.values().any(|count| *count > 1) {
             return Some(i64::MIN);
         }
-        if self.grows {
+        if self.has_appends {
             return None;
         }
         let mut earliest = vec![i64::MAX; self.classes];
         earliest[self.init_class as usize] = i64::MIN;
         for task in &self.tasks {
-            if let Some(class) = task.makes {
+            if let Some(class) = task.produces {
                 let earliest = &mut earliest[class as usize];
                 *earliest = task.call.min(*earliest);
             }
@@ -187,7 +187,7 @@ impl Plan {
     }
 
     /// Assigns numeric ids to values and effects.
-    fn number(&mut self) {
+    fn assign_ids(&mut self) {
         let mut classes = BTreeMap::from([(self.init.hash, 0_u32)]);
         let mut effects = BTreeMap::new();
         let mut class = |state: &State| {
@@ -202,7 +202,7 @@ impl Plan {
                     (0, found.hash, 0)
                 }
                 Kind::Write(value) => {
-                    task.makes = class(value);
+                    task.produces = class(value);
                     (1, value.hash, 0)
                 }
                 Kind::Append { state, at, .. } => {
@@ -210,16 +210,16 @@ impl Plan {
                 }
                 Kind::Cas { old, new, done } => {
                     if *done != Some(false) {
-                        (task.wants, task.makes) = (class(old), class(new));
+                        (task.wants, task.produces) = (class(old), class(new));
                     }
                     if *done == Some(true) {
                         task.needs = class(old);
                     }
                     let open = task.required && done.is_none();
                     if open || *done == Some(false) {
-                        task.shuns = class(old);
+                        task.avoids = class(old);
                     }
-                    self.plain &= !open && *done != Some(false);
+                    self.equality_only &= !open && *done != Some(false);
                     (if open { 4 } else { 3 }, old.hash, new.hash)
                 }
             };
@@ -231,13 +231,14 @@ impl Plan {
 
     /// Drops indeterminate writes whose value no operation could have used.
     fn drop_unwanted(&mut self) {
-        if self.grows || !self.plain {
+        if self.has_appends || !self.equality_only {
             return;
         }
         let mut wanted = vec![false; self.classes];
         // An optional compare-and-set wants its old value only if its new value is wanted.
         let optional = self.tasks.iter().filter(|t| !t.required);
-        let mut sources: Vec<(u32, u32)> = optional.filter_map(|t| t.makes.zip(t.wants)).collect();
+        let mut sources: Vec<(u32, u32)> =
+            optional.filter_map(|t| t.produces.zip(t.wants)).collect();
         sources.sort_unstable();
         let required = self.tasks.iter().filter(|t| t.required);
         let mut pending: Vec<u32> = required.filter_map(|t| t.wants).collect();
@@ -248,12 +249,12 @@ impl Plan {
                     .extend(from.iter().take_while(|(new, _)| *new == class).map(|(_, old)| old));
             }
         }
-        let unwanted = |t: &Task| matches!(t.makes, Some(class) if !wanted[class as usize]);
+        let unwanted = |t: &Task| matches!(t.produces, Some(class) if !wanted[class as usize]);
         self.tasks.retain(|t| t.required || !unwanted(t));
     }
 
     /// Builds the paths and position counts for a history with appends.
-    fn trace(&mut self, part: &Part) {
+    fn build_paths(&mut self, part: &Part) {
         let reads = self.tasks.iter().enumerate().filter(|(_, t)| matches!(t.kind, Kind::Read(_)));
         let mut reads: Vec<u32> = reads.map(|(i, _)| i as u32).collect();
         // Longest first: most other results are prefixes of the longest and need no path of their
@@ -270,46 +271,53 @@ impl Plan {
                 let Action::Read(Some(found)) = &part.ops[task.source].action else {
                     unreachable!("a read task always has a result")
                 };
-                let begins = State::beginnings(found);
-                self.paths.push(Path { state, begins, steps: Vec::new(), starts: Vec::new() });
+                let begins = State::prefix_hashes(found);
+                self.paths.push(Path {
+                    state,
+                    prefix_hashes: begins,
+                    steps: Vec::new(),
+                    starts: Vec::new(),
+                });
                 self.paths.len() as u32 - 1
             });
         }
         reads.sort_by_key(|i| self.tasks[*i as usize].ret);
         self.reads = reads;
-        let makers = self.tasks.iter().filter(|t| t.makes.is_some()).count();
-        self.bases = makers * self.paths.len() <= PAIRS;
+        let producers = self.tasks.iter().filter(|t| t.produces.is_some()).count();
+        self.has_prefixes = producers * self.paths.len() <= MAX_PREFIX_PAIRS;
         for task in &mut self.tasks {
             if let Kind::Append { at: Some(at), .. } = task.kind {
                 *self.positions.entry(at).or_insert(0) += 1;
             }
             let (Kind::Write(made) | Kind::Cas { new: made, .. }) = task.kind else { continue };
-            if self.bases {
-                let begins = self.paths.iter().enumerate().filter(|(_, p)| p.continues(made));
-                task.begins = begins.map(|(i, _)| i as u32).collect();
+            if self.has_prefixes {
+                let begins =
+                    self.paths.iter().enumerate().filter(|(_, p)| p.is_reachable_from(made));
+                task.prefix_of = begins.map(|(i, _)| i as u32).collect();
             }
         }
-        self.mixed = self.bases && makers > 0 && self.positions.is_empty() && self.plain;
+        self.mixed =
+            self.has_prefixes && producers > 0 && self.positions.is_empty() && self.equality_only;
         if self.mixed {
-            self.uses(part);
+            self.compute_uses(part);
         }
     }
 
     /// Computes which paths may contain each written or appended value.
-    fn uses(&mut self, part: &Part) {
-        let mut founds = vec![&Datum::Absent; self.paths.len()];
+    fn compute_uses(&mut self, part: &Part) {
+        let mut results = vec![&Datum::Absent; self.paths.len()];
         for i in &self.reads {
             let task = &self.tasks[*i as usize];
             if let Action::Read(Some(found)) = &part.ops[task.source].action {
-                founds[task.path as usize] = found;
+                results[task.path as usize] = found;
             }
         }
-        for (path, found) in self.paths.iter_mut().zip(&founds) {
+        for (path, found) in self.paths.iter_mut().zip(&results) {
             path.steps = steps(&self.tasks, found);
         }
         for (i, task) in self.tasks.iter_mut().enumerate() {
             if let Kind::Write(value) = task.kind {
-                for path in &task.begins {
+                for path in &task.prefix_of {
                     self.paths[*path as usize].starts.push((i as u32, value.len as u32));
                 }
             }
@@ -320,10 +328,10 @@ impl Plan {
                         (Datum::List(items), item) => items.contains(item),
                         _ => false,
                     };
-                    let used = founds.iter().enumerate().filter(|(_, found)| holds(found));
+                    let used = results.iter().enumerate().filter(|(_, found)| holds(found));
                     used.map(|(i, _)| i as u32).collect()
                 }
-                _ => task.begins.clone(),
+                _ => task.prefix_of.clone(),
             };
         }
     }
@@ -369,7 +377,7 @@ fn appends(op: &Op) -> bool {
 }
 
 /// Whether the history uses lists, so that an absent value acts as the empty list.
-pub(crate) fn in_lists(part: &Part) -> bool {
+pub(crate) fn uses_lists(part: &Part) -> bool {
     let list = |datum: &Datum| matches!(datum, Datum::List(_));
     let ops = part.ops.iter().filter(|op| op.status != Status::Fail);
     list(&part.init)
@@ -418,10 +426,10 @@ fn task(source: usize, op: &Op) -> Option<Task> {
         effect: 0,
         needs: None,
         wants: None,
-        makes: None,
-        shuns: None,
-        bound,
-        begins: Vec::new(),
+        produces: None,
+        avoids: None,
+        has_result: bound,
+        prefix_of: Vec::new(),
         used: Vec::new(),
         path: 0,
     })

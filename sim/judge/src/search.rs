@@ -28,22 +28,22 @@ mod waiting;
 
 use crate::datum::{Shape, State, mix};
 use crate::plan::{Kind, Plan};
-use crate::tried::Tried;
+use crate::tried::VisitedSet;
 
 /// How the search orders and prunes candidates.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Strategy {
     /// Tries candidates in order of their returns.
-    Steady,
+    EarliestReturn,
     /// First tries candidates that produce a pending read's result, or a prefix of it.
-    Keen,
+    ReadGuided,
     /// Prunes as if no operation excluded a value. Failing to find an order is therefore
     /// inconclusive.
-    Bold,
+    Incomplete,
 }
 
 /// The fixed cost of a node, on top of list visits. It bounds the size of the visited set.
-const NODE: u64 = 16;
+const NODE_COST: u64 = 16;
 
 /// The sentinel entry of the circular list.
 const HEAD: u32 = 0;
@@ -58,14 +58,14 @@ struct Frame {
     /// The next candidate to try. The range ends at `end`.
     next: usize,
     end: usize,
-    first: usize,
+    first_read: usize,
     /// The index of the node's first candidate.
     begin: usize,
 }
 
-enum Step {
+enum NodeOutcome {
     Done,
-    Dead,
+    DeadEnd,
     Node,
 }
 
@@ -81,16 +81,16 @@ pub(crate) struct Search<'a> {
     waiting: Vec<Vec<u32>>,
     done: Vec<bool>,
     trail: Vec<u32>,
-    bits: u128,
+    linearized_hash: u128,
     need: Vec<u32>,
     want: Vec<u32>,
     make: Vec<u32>,
-    shun: Vec<u32>,
+    excluded_by: Vec<u32>,
     /// The number of remaining tasks that exclude a value.
-    shy: usize,
-    way: Way,
+    excluding_tasks: usize,
+    strategy: Strategy,
     /// Per path (a read's result): the number of remaining writes that produce a prefix of it.
-    bases: Vec<u32>,
+    prefix_writes: Vec<u32>,
     /// Per path: the number of remaining reads that returned it.
     readers: Vec<u32>,
     /// Per effect: the number of remaining tasks that have it.
@@ -98,9 +98,9 @@ pub(crate) struct Search<'a> {
     /// Scratch space: which lengths of a value are reachable.
     lengths: Vec<bool>,
     /// The number of remaining required tasks whose response must be checked.
-    bound: usize,
+    unchecked_responses: usize,
     /// The number of remaining reads and compare-and-sets.
-    looks: usize,
+    observers: usize,
     /// All reads before this index are linearized.
     first_read: usize,
     candidates: Vec<u32>,
@@ -109,13 +109,13 @@ pub(crate) struct Search<'a> {
     node: u64,
     /// List visits not yet charged to the budget.
     cost: u64,
-    tried: Tried,
+    visited: VisitedSet,
     /// All operations that returned before this position can be linearized.
     pub(crate) reached: i64,
 }
 
 impl<'a> Search<'a> {
-    pub(crate) fn new(plan: &'a Plan, way: Way) -> Search<'a> {
+    pub(crate) fn new(plan: &'a Plan, strategy: Strategy) -> Search<'a> {
         let n = plan.tasks.len();
         let mut events: Vec<(i64, bool, u32)> = Vec::with_capacity(2 * n);
         for (i, task) in plan.tasks.iter().enumerate() {
@@ -144,25 +144,25 @@ impl<'a> Search<'a> {
             waiting: Vec::new(),
             done: vec![false; n],
             trail: Vec::with_capacity(n),
-            bits: 0,
+            linearized_hash: 0,
             need: vec![0; plan.classes],
             want: vec![0; plan.classes],
             make: vec![0; plan.classes],
-            shun: vec![0; plan.classes],
-            shy: 0,
-            way,
-            bases: vec![0; plan.paths.len()],
+            excluded_by: vec![0; plan.classes],
+            excluding_tasks: 0,
+            strategy,
+            prefix_writes: vec![0; plan.paths.len()],
             readers: vec![0; plan.paths.len()],
             supply: vec![0; plan.effects],
             lengths: Vec::new(),
-            bound: 0,
-            looks: 0,
+            unchecked_responses: 0,
+            observers: 0,
             first_read: 0,
             candidates: Vec::new(),
             seen_effect: vec![(0, 0); plan.effects + 1],
             node: 0,
             cost: 0,
-            tried: Tried::default(),
+            visited: VisitedSet::default(),
             reached: i64::MIN,
         };
         (0..n).for_each(|task| search.count(task, 1));
@@ -176,22 +176,22 @@ impl<'a> Search<'a> {
         let add = |n: &mut u32| *n = n.wrapping_add_signed(by);
         task.needs.iter().for_each(|c| add(&mut self.need[*c as usize]));
         task.wants.iter().for_each(|c| add(&mut self.want[*c as usize]));
-        task.makes.iter().for_each(|c| add(&mut self.make[*c as usize]));
-        if let Some(c) = task.shuns {
-            add(&mut self.shun[c as usize]);
-            self.shy = self.shy.wrapping_add_signed(by as isize);
+        task.produces.iter().for_each(|c| add(&mut self.make[*c as usize]));
+        if let Some(c) = task.avoids {
+            add(&mut self.excluded_by[c as usize]);
+            self.excluding_tasks = self.excluding_tasks.wrapping_add_signed(by as isize);
         }
-        task.begins.iter().for_each(|p| add(&mut self.bases[*p as usize]));
-        if self.plan.grows && matches!(task.kind, Kind::Read(_)) {
+        task.prefix_of.iter().for_each(|p| add(&mut self.prefix_writes[*p as usize]));
+        if self.plan.has_appends && matches!(task.kind, Kind::Read(_)) {
             add(&mut self.readers[task.path as usize]);
         }
         add(&mut self.supply[task.effect as usize]);
         let one = by as isize;
-        if task.bound {
-            self.bound = self.bound.wrapping_add_signed(one);
+        if task.has_result {
+            self.unchecked_responses = self.unchecked_responses.wrapping_add_signed(one);
         }
         if matches!(task.kind, Kind::Read(_) | Kind::Cas { .. }) {
-            self.looks = self.looks.wrapping_add_signed(one);
+            self.observers = self.observers.wrapping_add_signed(one);
         }
     }
 
@@ -218,7 +218,7 @@ impl<'a> Search<'a> {
             self.unlink(self.ret[i]);
         }
         self.done[i] = true;
-        self.bits ^= self.plan.tasks[i].bits;
+        self.linearized_hash ^= self.plan.tasks[i].bits;
         self.trail.push(task);
         self.count(i, -1);
     }
@@ -234,7 +234,7 @@ impl<'a> Search<'a> {
             self.relink(self.call[i]);
             self.recall_waiting(i);
             self.done[i] = false;
-            self.bits ^= self.plan.tasks[i].bits;
+            self.linearized_hash ^= self.plan.tasks[i].bits;
             self.count(i, 1);
         }
     }
@@ -243,13 +243,13 @@ impl<'a> Search<'a> {
     pub(crate) fn run(&mut self, budget: &mut u64) -> Option<bool> {
         let mut frames = Vec::new();
         match self.enter(&mut frames, 0, (self.plan.init, self.plan.init_class), budget)? {
-            Step::Done => return Some(true),
-            Step::Dead => return Some(false),
-            Step::Node => {}
+            NodeOutcome::Done => return Some(true),
+            NodeOutcome::DeadEnd => return Some(false),
+            NodeOutcome::Node => {}
         }
         loop {
             let Some(frame) = frames.last_mut() else { return Some(false) };
-            self.first_read = frame.first;
+            self.first_read = frame.first_read;
             if frame.next == frame.end {
                 self.undo(frame.before);
                 self.candidates.truncate(frame.begin);
@@ -262,9 +262,9 @@ impl<'a> Search<'a> {
             let state = frame.state;
             let class = frame.class;
             self.undo(after);
-            let then = self.applied(task, state, class);
+            let next_state = self.applied(task, state, class);
             self.lift(task);
-            if let Step::Done = self.enter(&mut frames, after, then, budget)? {
+            if let NodeOutcome::Done = self.enter(&mut frames, after, next_state, budget)? {
                 return Some(true);
             }
         }
@@ -273,7 +273,7 @@ impl<'a> Search<'a> {
     /// Returns the state and value class after applying the candidate `task`.
     fn applied(&self, task: u32, state: State, class: u32) -> (State, u32) {
         let task = &self.plan.tasks[task as usize];
-        let made = task.makes.unwrap_or(class);
+        let made = task.produces.unwrap_or(class);
         match &task.kind {
             Kind::Write(value) => (*value, made),
             Kind::Append { item, state: own, .. } => {
@@ -291,37 +291,41 @@ impl<'a> Search<'a> {
         before: usize,
         (state, class): (State, u32),
         budget: &mut u64,
-    ) -> Option<Step> {
-        let first_return = self.settle(state);
-        *budget = budget.checked_sub(NODE + std::mem::take(&mut self.cost))?;
+    ) -> Option<NodeOutcome> {
+        let first_return = self.linearize_read_only(state);
+        *budget = budget.checked_sub(NODE_COST + std::mem::take(&mut self.cost))?;
         self.reached = self.reached.max(first_return);
-        if self.bound == 0 {
-            return Some(Step::Done);
+        if self.unchecked_responses == 0 {
+            return Some(NodeOutcome::Done);
         }
         let wanted = self.wanted(state, class);
         // While a value is excluded, an unread write may still be needed to overwrite it later.
-        if !wanted && (self.plan.grows || self.shy == 0 || self.way == Way::Bold) {
-            self.commit(frames);
+        if !wanted
+            && (self.plan.has_appends
+                || self.excluding_tasks == 0
+                || self.strategy == Strategy::Incomplete)
+        {
+            self.prune_alternatives(frames);
         }
-        if self.plan.grows && !self.continues(state) {
-            return Some(Step::Dead);
+        if self.plan.has_appends && !self.reads_are_satisfiable(state) {
+            return Some(NodeOutcome::DeadEnd);
         }
-        if !self.tried.add(self.bits ^ self.key(state, wanted)) {
-            return Some(Step::Dead);
+        if !self.visited.add(self.linearized_hash ^ self.key(state, wanted)) {
+            return Some(NodeOutcome::DeadEnd);
         }
         let begin = self.candidates.len();
-        self.choose(state, class);
+        self.collect_candidates(state, class);
         if self.candidates.len() == begin {
-            return Some(Step::Dead);
+            return Some(NodeOutcome::DeadEnd);
         }
         let tasks = &self.plan.tasks;
         let mut candidates = std::mem::take(&mut self.candidates);
-        if self.way == Way::Keen {
+        if self.strategy == Strategy::ReadGuided {
             let pending = self.pending();
             self.cost += (pending.len() * (candidates.len() - begin)) as u64;
             candidates[begin..].sort_by_cached_key(|t| {
-                let then = self.applied(*t, state, class).0;
-                (self.rank(&pending, then), tasks[*t as usize].ret, *t)
+                let next_state = self.applied(*t, state, class).0;
+                (self.rank(&pending, next_state), tasks[*t as usize].ret, *t)
             });
         } else {
             candidates[begin..].sort_by_key(|t| (tasks[*t as usize].ret, *t));
@@ -330,8 +334,17 @@ impl<'a> Search<'a> {
         let after = self.trail.len();
         let end = self.candidates.len();
         let first = self.first_read;
-        frames.push(Frame { before, after, state, class, next: begin, end, first, begin });
-        Some(Step::Node)
+        frames.push(Frame {
+            before,
+            after,
+            state,
+            class,
+            next: begin,
+            end,
+            first_read: first,
+            begin,
+        });
+        Some(NodeOutcome::Node)
     }
 
     /// Returns the state's key for the visited set. All unwanted states share one key. If no
@@ -339,34 +352,34 @@ impl<'a> Search<'a> {
     fn key(&self, state: State, wanted: bool) -> u128 {
         match wanted {
             false => 0,
-            true if self.plan.grows && self.looks == 0 => mix(0, state.len),
+            true if self.plan.has_appends && self.observers == 0 => mix(0, state.len),
             true => mix(mix(state.hash, state.len), 7),
         }
     }
 
     /// Whether a remaining task could use this value or an extension of it. Returns true if unsure.
     fn wanted(&mut self, state: State, class: u32) -> bool {
-        if !self.plan.grows {
-            return !self.idle(class);
+        if !self.plan.has_appends {
+            return !self.is_unobserved(class);
         }
         if !self.plan.mixed {
             return true;
         }
         self.cost += 1 + self.plan.paths.len() as u64 / 2;
         let paths = self.plan.paths.iter().zip(&self.readers);
-        paths.into_iter().any(|(path, readers)| *readers > 0 && path.continues(state))
+        paths.into_iter().any(|(path, readers)| *readers > 0 && path.is_reachable_from(state))
     }
 
     /// Whether no remaining task wants or excludes this value class.
-    fn idle(&self, class: u32) -> bool {
-        self.want[class as usize] == 0 && self.shun[class as usize] == 0
+    fn is_unobserved(&self, class: u32) -> bool {
+        self.want[class as usize] == 0 && self.excluded_by[class as usize] == 0
     }
 
     /// Whether no remaining task could use the value that `task` wrote.
-    fn spent(&self, task: u32) -> bool {
+    fn is_output_unused(&self, task: u32) -> bool {
         let task = &self.plan.tasks[task as usize];
-        match self.plan.grows {
-            false => task.makes.is_none_or(|made| self.want[made as usize] == 0),
+        match self.plan.has_appends {
+            false => task.produces.is_none_or(|made| self.want[made as usize] == 0),
             true => task.used.iter().all(|path| self.readers[*path as usize] == 0),
         }
     }
@@ -374,11 +387,11 @@ impl<'a> Search<'a> {
     /// Prunes alternatives when the current value is unwanted. If an ancestor node's value and
     /// everything written since are also unwanted, the tasks since that node can come first in any
     /// valid order. The other choices of that node and its descendants can then do no better.
-    fn commit(&mut self, frames: &mut [Frame]) {
+    fn prune_alternatives(&mut self, frames: &mut [Frame]) {
         let mut top = self.trail.len();
         for i in (0..frames.len()).rev() {
             let Frame { after, state, class, .. } = frames[i];
-            if !self.trail[after..top].iter().all(|task| self.spent(*task)) {
+            if !self.trail[after..top].iter().all(|task| self.is_output_unused(*task)) {
                 return;
             }
             top = after;
@@ -396,7 +409,7 @@ impl<'a> Search<'a> {
 
     /// Linearizes all eligible tasks that leave the state unchanged. Returns the position of the
     /// first remaining return.
-    fn settle(&mut self, state: State) -> i64 {
+    fn linearize_read_only(&mut self, state: State) -> i64 {
         loop {
             let mut entry = self.next[HEAD as usize];
             let before = self.trail.len();
@@ -426,7 +439,7 @@ impl<'a> Search<'a> {
     }
 
     /// Appends the tasks that can be linearized next to `candidates`.
-    fn choose(&mut self, state: State, class: u32) {
+    fn collect_candidates(&mut self, state: State, class: u32) {
         self.node += 1;
         let mut entry = self.next[HEAD as usize];
         let mut spare = false;
@@ -437,7 +450,7 @@ impl<'a> Search<'a> {
             }
             self.cost += 1;
             entry = self.next[entry as usize];
-            if !self.is_ready(task) || !self.may_come(task, state, class) {
+            if !self.is_ready(task) || !self.is_candidate(task, state, class) {
                 continue;
             }
             let t = &self.plan.tasks[task as usize];
@@ -447,16 +460,16 @@ impl<'a> Search<'a> {
                 continue;
             }
             // Once no observers remain, indeterminate appends are interchangeable.
-            let first = self.looks == 0 && !t.required;
+            let first = self.observers == 0 && !t.required;
             if first && matches!(t.kind, Kind::Append { .. }) && std::mem::replace(&mut spare, true)
             {
                 continue;
             }
             // Writes of values that no task distinguishes count as one effect.
-            let blank = !self.plan.grows
+            let unobserved = !self.plan.has_appends
                 && matches!(t.kind, Kind::Write(_))
-                && t.makes.is_some_and(|made| self.idle(made));
-            let effect = if blank { self.plan.effects } else { t.effect as usize };
+                && t.produces.is_some_and(|made| self.is_unobserved(made));
+            let effect = if unobserved { self.plan.effects } else { t.effect as usize };
             let seen = &mut self.seen_effect[effect];
             if seen.0 != self.node {
                 *seen = (self.node, self.candidates.len());
@@ -467,45 +480,45 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn may_come(&self, task: u32, state: State, class: u32) -> bool {
+    fn is_candidate(&self, task: u32, state: State, class: u32) -> bool {
         let t = &self.plan.tasks[task as usize];
-        let leaves = match &t.kind {
+        let changes_value = match &t.kind {
             Kind::Read(_) => return false,
             Kind::Write(value) => *value != state,
             Kind::Append { at, .. } => {
-                let told = match self.plan.positions.get(&state.len) {
+                let position_matches = match self.plan.positions.get(&state.len) {
                     Some(_) if *at == Some(state.len) => true,
-                    Some(_) => at.is_none() && !self.awaited(state.len),
+                    Some(_) => at.is_none() && !self.is_position_reserved(state.len),
                     None => at.is_none(),
                 };
-                return told && (state.shape != Shape::Scalar || at.is_none());
+                return position_matches && (state.shape != Shape::Scalar || at.is_none());
             }
             Kind::Cas { old, done: Some(true), .. } if *old != state => return false,
             Kind::Cas { done: Some(false), .. } => return false,
             Kind::Cas { old, new, .. } => *old == state && *new != state,
         };
-        if !leaves {
+        if !changes_value {
             return t.required;
         }
-        if self.plan.grows {
+        if self.plan.has_appends {
             return true;
         }
         let useless = !t.required
-            && self.shun[class as usize] == 0
-            && t.makes.is_some_and(|made| self.want[made as usize] == 0);
+            && self.excluded_by[class as usize] == 0
+            && t.produces.is_some_and(|made| self.want[made as usize] == 0);
         let class = class as usize;
         let own = |of: Option<u32>| u32::from(of == Some(class as u32));
         let needed = self.need[class] - own(t.needs);
-        let made = self.make[class] - own(t.makes);
+        let made = self.make[class] - own(t.produces);
         !useless && (needed == 0 || made > 0)
     }
 
     /// Whether a remaining append returned this position.
-    fn awaited(&self, position: u64) -> bool {
-        let told =
+    fn is_position_reserved(&self, position: u64) -> bool {
+        let position_matches =
             |kind: &Kind| matches!(kind, Kind::Append { at: Some(at), .. } if *at == position);
         let tasks = self.plan.tasks.iter().zip(&self.done);
-        tasks.into_iter().any(|(t, done)| !done && told(&t.kind))
+        tasks.into_iter().any(|(t, done)| !done && position_matches(&t.kind))
     }
 
     /// Returns a full linearization. Valid once no remaining response needs checking.

@@ -5,20 +5,20 @@
 
 /// The set of visited search nodes, as 128-bit keys.
 #[derive(Default)]
-pub(crate) struct Tried {
+pub(crate) struct VisitedSet {
     slots: Vec<u128>,
     len: usize,
 }
 
 /// The maximum size of the table.
-const SLOTS: usize = 1 << 25;
+const MAX_SLOTS: usize = 1 << 25;
 
-impl Tried {
+impl VisitedSet {
     /// Inserts the key and returns whether it is new.
     pub(crate) fn add(&mut self, key: u128) -> bool {
         let key = key.max(1);
         if self.len * 2 >= self.slots.len() {
-            if self.slots.len() == SLOTS {
+            if self.slots.len() == MAX_SLOTS {
                 return self.slots[self.slot(key)] == 0;
             }
             let old = std::mem::take(&mut self.slots);

@@ -10,68 +10,71 @@
 
 use crate::history::Part;
 use crate::plan::{Plan, ProgramOrder};
-use crate::search::{Search, Way};
+use crate::search::{Search, Strategy};
 
 /// The result of a linearizability search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum SearchResult {
     /// A linearization, as the tasks' operation indices.
     Order(Vec<usize>),
     /// No linearization exists. All operations that returned before `reached` can be linearized.
     None { reached: i64 },
     /// The budget ran out before a verdict.
-    Budget,
+    BudgetExhausted,
 }
 
 /// Each cheaper search gets the budget divided by this number.
-const SHARE: u64 = 4;
+const BUDGET_DIVISOR: u64 = 4;
 
 /// Searches for a linearization and subtracts the cost from `budget`.
-pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> Found {
+pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> SearchResult {
     let plan = Plan::of(part, order);
-    if let Some(reached) = plan.hopeless() {
-        return Found::None { reached };
+    if let Some(reached) = plan.trivial_violation() {
+        return SearchResult::None { reached };
     }
     if plan.mixed {
-        return match within(*budget / 2, &plan, Way::Keen, budget) {
-            Found::Budget => run(&plan, Way::Steady, budget),
+        return match run_limited(*budget / 2, &plan, Strategy::ReadGuided, budget) {
+            SearchResult::BudgetExhausted => run(&plan, Strategy::EarliestReturn, budget),
             found => found,
         };
     }
-    if plan.grows || plan.tasks.iter().all(|task| task.shuns.is_none()) {
-        return run(&plan, Way::Steady, budget);
+    if plan.has_appends || plan.tasks.iter().all(|task| task.avoids.is_none()) {
+        return run(&plan, Strategy::EarliestReturn, budget);
     }
-    let each = *budget / SHARE;
+    let each = *budget / BUDGET_DIVISOR;
     let relaxed = Plan::relaxed(part, order);
-    let impossible = match relaxed.hopeless() {
+    let impossible = match relaxed.trivial_violation() {
         Some(_) => true,
-        None => matches!(within(each, &relaxed, Way::Steady, budget), Found::None { .. }),
+        None => matches!(
+            run_limited(each, &relaxed, Strategy::EarliestReturn, budget),
+            SearchResult::None { .. }
+        ),
     };
     if impossible {
-        return Found::None { reached: i64::MIN };
+        return SearchResult::None { reached: i64::MIN };
     }
-    match within(each, &plan, Way::Bold, budget) {
-        Found::Order(order) => Found::Order(order),
-        _ => run(&plan, Way::Steady, budget),
+    match run_limited(each, &plan, Strategy::Incomplete, budget) {
+        SearchResult::Order(order) => SearchResult::Order(order),
+        _ => run(&plan, Strategy::EarliestReturn, budget),
     }
 }
 
 /// Searches at a cost of at most `limit`, and subtracts the actual cost from `budget`.
-fn within(share: u64, plan: &Plan, way: Way, budget: &mut u64) -> Found {
-    let mut left = share;
-    let found = run(plan, way, &mut left);
-    *budget -= share - left;
+fn run_limited(limit: u64, plan: &Plan, strategy: Strategy, budget: &mut u64) -> SearchResult {
+    let mut left = limit;
+    let found = run(plan, strategy, &mut left);
+    *budget -= limit - left;
     found
 }
 
-fn run(plan: &Plan, way: Way, budget: &mut u64) -> Found {
-    let mut search = Search::new(plan, way);
+fn run(plan: &Plan, strategy: Strategy, budget: &mut u64) -> SearchResult {
+    let mut search = Search::new(plan, strategy);
     match search.run(budget) {
-        Some(true) => Found::Order(search.order()),
-        Some(false) => Found::None { reached: search.reached },
+        Some(true) => SearchResult::Order(search.order()),
+        Some(false) => SearchResult::None { reached: search.reached },
         None => {
             *budget = 0;
-            Found::Budget
+            SearchResult::BudgetExhausted
         }
     }
 }

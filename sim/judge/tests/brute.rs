@@ -11,7 +11,7 @@ use crate::generate::{Rng, apply, small};
 type States = BTreeMap<String, Value>;
 
 /// Whether the events up to position `last` of a JSONL history are linearizable.
-fn explained(line: &Value, last: i64) -> bool {
+fn is_linearizable(line: &Value, last: i64) -> bool {
     let called = |op: &&Value| op["status"] != "fail" && op["call"].as_i64().unwrap() <= last;
     let ops: Vec<&Value> = line["ops"].as_array().unwrap().iter().filter(called).collect();
     permute(line, &ops, last, &mut vec![false; ops.len()], &States::new())
@@ -39,20 +39,20 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
             ("log", Value::Null) => json!([]),
             (_, init) => init.clone(),
         });
-        let answer = apply(model, &mut state, f, ops[i]["in"].as_array().unwrap());
-        let said = &ops[i]["out"];
-        let silent = end(ops[i], last).is_none()
+        let response = apply(model, &mut state, f, ops[i]["in"].as_array().unwrap());
+        let recorded = &ops[i]["out"];
+        let unchecked = end(ops[i], last).is_none()
             || matches!(f, "write" | "put")
             || (f == "append" && model == "kv")
-            || (said.is_null() && (line["nil_read"] == "any" || matches!(f, "append" | "cas")));
-        let empty = model == "log" && f == "read" && said.is_null() && answer == json!([]);
-        if !silent && !empty && answer != *said {
+            || (recorded.is_null() && (line["nil_read"] == "any" || matches!(f, "append" | "cas")));
+        let empty = model == "log" && f == "read" && recorded.is_null() && response == json!([]);
+        if !unchecked && !empty && response != *recorded {
             continue;
         }
-        let mut then = states.clone();
-        then.insert(key, state);
+        let mut next_states = states.clone();
+        next_states.insert(key, state);
         done[i] = true;
-        let found = permute(line, ops, last, done, &then);
+        let found = permute(line, ops, last, done, &next_states);
         done[i] = false;
         if found {
             return true;
@@ -82,19 +82,20 @@ fn search_and_brute_force_agree() {
         let line = small(&mut Rng(seed));
         let history = judge::parse(&line.to_string()).unwrap_or_else(|e| panic!("{e}: {line}"));
         let judged = history.judge(judge::BUDGET);
-        let says = (judged.verdict.word(), judged.prefix_events, judged.op);
+        let actual = (judged.verdict.word(), judged.prefix_events, judged.op);
         let events = events(&line);
-        let expected = match explained(&line, i64::MAX) {
+        let expected = match is_linearizable(&line, i64::MAX) {
             true => ("linearizable", None, None),
             false => {
-                let first = events.iter().zip(1..).find(|((at, _), _)| !explained(&line, **at));
+                let first =
+                    events.iter().zip(1..).find(|((at, _), _)| !is_linearizable(&line, **at));
                 let ((_, op), count) = first.expect("the full history is not linearizable");
                 ("violated", Some(count), Some(op.clone()))
             }
         };
-        assert_eq!(says, expected, "seed {seed}: {line}");
+        assert_eq!(actual, expected, "seed {seed}: {line}");
         let bad = violated.entry(line["model"].to_string()).or_insert((0, 0));
-        *bad = (bad.0 + 1, bad.1 + u64::from(says.0 == "violated"));
+        *bad = (bad.0 + 1, bad.1 + u64::from(actual.0 == "violated"));
     }
     println!("{count} histories, all the same; per model (histories, violated): {violated:?}");
     assert!(

@@ -38,8 +38,8 @@ fn verdict(model: &str, init: Value, text: &str) -> String {
 #[test]
 fn registers() {
     // A write overlaps two reads by one client. The second read must not return the older value.
-    let there_and_back = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
-    assert_eq!(verdict("register", json!(0), there_and_back), "s 5");
+    let new_then_old = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
+    assert_eq!(verdict("register", json!(0), new_then_old), "s 5");
     let once = "w a write [1] null 0..9\nr b read [] 0 1..2\ns b read [] 1 3..4";
     assert_eq!(verdict("register", json!(0), once), "linearizable");
     // An indeterminate write may take effect late, but only once.
@@ -153,8 +153,8 @@ fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
     assert_eq!(polls(&later), "unsent beyond-end by x at 8");
     let overlaps = format!("{all},[0,4,13]] 6..9\nd p send [0,13] 4 8..10");
     assert_eq!(polls(&overlaps), "");
-    let vain = ops(&format!("{SENT}{all}] 6..7"));
-    let mut failed = vain.as_array().unwrap().clone();
+    let sent_ops = ops(&format!("{SENT}{all}] 6..7"));
+    let mut failed = sent_ops.as_array().unwrap().clone();
     failed[1]["status"] = json!("fail");
     let line = json!({"id": 1, "model": "kafka", "ops": failed}).to_string();
     let judged = parse(&line).unwrap().judge(judge::BUDGET);
@@ -269,20 +269,20 @@ fn malformed_lines_give_specific_errors() {
     assert!(
         op(r#"{"kye": "a"}"#).contains("op 1: unknown field `kye`; there are id, client, key,")
     );
-    let says = |line: &str| parse(line).err().unwrap_or_default();
-    assert!(says(r#"{"id": 1, "model": "stack", "ops": []}"#).contains("no model `stack`"));
-    assert!(says("[]").contains("not a JSON object"));
-    let unknown = says(r#"{"id": 1, "model": "kv", "nil": "any", "ops": []}"#);
+    let parse_error = |line: &str| parse(line).err().unwrap_or_default();
+    assert!(parse_error(r#"{"id": 1, "model": "stack", "ops": []}"#).contains("no model `stack`"));
+    assert!(parse_error("[]").contains("not a JSON object"));
+    let unknown = parse_error(r#"{"id": 1, "model": "kv", "nil": "any", "ops": []}"#);
     assert!(unknown.starts_with("unknown field `nil`; there are id, model"), "{unknown}");
-    let future = says(r#"{"id": 1, "format": 2, "model": "kv", "new": 1, "ops": []}"#);
+    let future = parse_error(r#"{"id": 1, "format": 2, "model": "kv", "new": 1, "ops": []}"#);
     assert!(future.starts_with("it is of format 2, and this program reads format 1;"), "{future}");
-    assert_eq!(says(r#"{"id": 1, "format": 1, "model": "kv", "ops": []}"#), "");
+    assert_eq!(parse_error(r#"{"id": 1, "format": 1, "model": "kv", "ops": []}"#), "");
     let one = r#"{"id": 1, "f": "read", "out": 1, "call": 0, "ret": 1, "status": "ok"}"#;
     let two = one.replace("\"f\"", "\"key\": 1, \"f\"");
-    let mixed = says(&format!(r#"{{"id": 1, "model": "register", "ops": [{two}, {one}]}}"#));
+    let mixed = parse_error(&format!(r#"{{"id": 1, "model": "register", "ops": [{two}, {one}]}}"#));
     assert!(mixed.starts_with("op 2: `key` is missing"), "{mixed}");
-    assert!(says(&"[".repeat(100_000)).contains("not JSON"));
-    assert_eq!(says(r#"{"id": 1, "model": "kv", "ops": []}"#), "");
+    assert!(parse_error(&"[".repeat(100_000)).contains("not JSON"));
+    assert_eq!(parse_error(r#"{"id": 1, "model": "kv", "ops": []}"#), "");
 }
 
 #[test]

@@ -17,7 +17,7 @@ const BASE: Shape = Shape {
     fail: 2,
     wrong: 0,
     texts: true,
-    eager: 85,
+    start_percent: 85,
 };
 
 /// Counts the verdicts on `seeds` histories of one shape.
@@ -37,7 +37,7 @@ fn verdicts(name: &str, shape: &Shape, seeds: u64) -> BTreeMap<&'static str, u64
     verdicts
 }
 
-fn none_unknown(name: &str, shape: Shape) {
+fn assert_all_decided(name: &str, shape: Shape) {
     for wrong in [0, 1, 40] {
         let shape = Shape { wrong, ..shape.clone() };
         let verdicts = verdicts(&format!("{name}, {wrong} responses corrupted"), &shape, 20);
@@ -50,17 +50,17 @@ fn none_unknown(name: &str, shape: Shape) {
 
 #[test]
 fn one_key_with_fifty_clients_is_decided() {
-    none_unknown("puts and appends of distinct texts to one key", BASE);
+    assert_all_decided("puts and appends of distinct texts to one key", BASE);
 }
 
 #[test]
 fn several_keys_with_fifty_clients_are_decided() {
-    none_unknown("puts and appends to ten keys", Shape { keys: 10, ..BASE });
+    assert_all_decided("puts and appends to ten keys", Shape { keys: 10, ..BASE });
 }
 
 #[test]
 fn repeated_values_are_decided() {
-    none_unknown(
+    assert_all_decided(
         "puts and appends of five texts to ten keys",
         Shape { keys: 10, values: 5, ..BASE },
     );
@@ -69,21 +69,21 @@ fn repeated_values_are_decided() {
 #[test]
 fn registers_with_fifty_clients_are_decided() {
     let register = Shape { model: "register", ..BASE };
-    none_unknown("distinct values", register.clone());
-    none_unknown("three values", Shape { values: 3, ..register });
+    assert_all_decided("distinct values", register.clone());
+    assert_all_decided("three values", Shape { values: 3, ..register });
 }
 
 #[test]
 fn logs_with_fifty_clients_are_decided() {
     let log = Shape { model: "log", ..BASE };
-    none_unknown("distinct items", log.clone());
-    none_unknown("three items", Shape { values: 3, ..log });
+    assert_all_decided("distinct items", log.clone());
+    assert_all_decided("three items", Shape { values: 3, ..log });
 }
 
 #[test]
 fn cas_with_ten_clients_is_decided() {
     let cas = Shape { model: "cas-register", clients: 10, values: 5, reads: 40, ..BASE };
-    none_unknown("five values", cas);
+    assert_all_decided("five values", cas);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::generate::{Rng, small};
 
 /// Parses and checks a line. Returns the parse error, if any.
-fn takes(line: &str) -> Result<(), String> {
+fn parse_and_check(line: &str) -> Result<(), String> {
     let history = judge::parse(line)?;
     let judgement = history.judge(20_000);
     let events = history.events.len();
@@ -16,7 +16,7 @@ fn takes(line: &str) -> Result<(), String> {
 }
 
 /// The format's field names and keywords.
-const WORDS: [&str; 31] = [
+const KEYWORDS: [&str; 31] = [
     "id",
     "model",
     "init",
@@ -52,7 +52,7 @@ const WORDS: [&str; 31] = [
 
 /// Generates the format's keywords and some arbitrary strings.
 fn word() -> impl Strategy<Value = String> {
-    prop_oneof![4 => prop::sample::select(&WORDS[..]).prop_map(str::to_string), 1 => any::<String>()]
+    prop_oneof![4 => prop::sample::select(&KEYWORDS[..]).prop_map(str::to_string), 1 => any::<String>()]
 }
 
 /// Generates arbitrary JSON from those strings.
@@ -76,7 +76,7 @@ fn json_value() -> impl Strategy<Value = Value> {
 }
 
 /// Generates a well-formed history with some fields replaced.
-fn bent() -> impl Strategy<Value = Value> {
+fn mutated_history() -> impl Strategy<Value = Value> {
     let place = (any::<prop::sample::Index>(), word(), json_value());
     (any::<u64>(), prop::collection::vec(place, 0..4)).prop_map(|(seed, changes)| {
         let mut line = small(&mut Rng(seed));
@@ -100,19 +100,19 @@ proptest! {
 
     #[test]
     fn arbitrary_text_does_not_panic(line in any::<String>()) {
-        let _ = takes(&line);
+        let _ = parse_and_check(&line);
     }
 
     #[test]
     fn arbitrary_json_does_not_panic(value in json_value(), ops in prop::collection::vec(json_value(), 0..4)) {
-        let _ = takes(&value.to_string());
+        let _ = parse_and_check(&value.to_string());
         let line = json!({"id": 1, "model": value, "ops": ops});
-        let _ = takes(&line.to_string());
+        let _ = parse_and_check(&line.to_string());
     }
 
     #[test]
-    fn mutated_fields_do_not_panic(line in bent()) {
-        let _ = takes(&line.to_string());
+    fn mutated_fields_do_not_panic(line in mutated_history()) {
+        let _ = parse_and_check(&line.to_string());
     }
 
     #[test]
@@ -120,23 +120,23 @@ proptest! {
         seed: u64, cut in any::<prop::sample::Index>(), patch: String, skip in 0_usize..4,
     ) {
         let line = small(&mut Rng(seed)).to_string();
-        prop_assert!(takes(&line).is_ok(), "{line}");
+        prop_assert!(parse_and_check(&line).is_ok(), "{line}");
         let chars: Vec<char> = line.chars().collect();
         let at = cut.index(chars.len());
         let after = chars[at..].iter().skip(skip);
         let bad: String = chars[..at].iter().copied().chain(patch.chars()).chain(after.copied()).collect();
-        let _ = takes(&bad);
+        let _ = parse_and_check(&bad);
     }
 }
 
 #[test]
 fn deep_nesting_is_rejected_and_extreme_positions_are_accepted() {
     let deep = format!("{{\"id\": 1, \"x\": {}{}}}", "[".repeat(10_000), "]".repeat(10_000));
-    assert!(takes(&deep).unwrap_err().starts_with("not JSON"));
+    assert!(parse_and_check(&deep).unwrap_err().starts_with("not JSON"));
     for call in [i64::MIN, i64::MAX - 1] {
         let op =
             json!({"id": 1, "f": "read", "in": [], "call": call, "ret": i64::MAX, "status": "ok"});
         let line = json!({"id": 1, "model": "register", "ops": [op]});
-        takes(&line.to_string()).expect("extreme i64 values are valid positions");
+        parse_and_check(&line.to_string()).expect("extreme i64 values are valid positions");
     }
 }

@@ -96,7 +96,7 @@ fn keys_are_independent() {
         fail: 5,
         wrong: 1,
         texts,
-        eager: 60,
+        start_percent: 60,
     };
     let mut seen = [0; 3];
     for seed in 0..1_500 {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 pub use seed::branch::Branch;
-use seed::observe::Audience;
+use seed::observe::RunObservers;
 use seed::outcome::{Examined, Outcome};
 use seed::registry::Registry;
 use seed::run::{Options, examine};
@@ -29,17 +29,17 @@ pub fn explore_examined(
     registry: &'static Registry,
     options: &Options,
 ) -> Result<(Examined, Vec<(Branch, Examined)>), String> {
-    let run = |options: &Options| examine(scenario, registry, options, Audience::default());
+    let run = |options: &Options| examine(scenario, registry, options, RunObservers::default());
     let root = run(options)?;
     let outcome = &root.outcome;
     let branches = options.explore.as_ref().map_or(0, |(_, branches)| *branches);
-    let mut found = Vec::new();
+    let mut results = Vec::new();
     if let Some(at) = outcome.reached_at.filter(|_| !outcome.failed()) {
         for number in 1..=branches {
             let branch = Branch { at: at + 1, number };
             let options = Options { branch: Some(branch), explore: None, ..options.clone() };
-            found.push((branch, run(&options)?));
+            results.push((branch, run(&options)?));
         }
     }
-    Ok((root, found))
+    Ok((root, results))
 }

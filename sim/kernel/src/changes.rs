@@ -51,14 +51,14 @@ impl Changes {
         let Ok(text) = host::text::read(path) else { return };
         let Ok(doc) = Doc::parse(&path.display().to_string(), &text, "") else { return };
         let mut reader = Reader::new(&doc);
-        for (name, typed) in [("plants", &mut self.plants), ("mute", &mut self.mute)] {
+        for (name, given) in [("plants", &mut self.plants), ("mute", &mut self.mute)] {
             let recorded = reader.many("expect", name);
-            typed.retain(|word| !recorded.contains(word));
-            typed.splice(..0, recorded);
+            given.retain(|word| !recorded.contains(word));
+            given.splice(..0, recorded);
         }
         let mut recorded: Vec<_> =
             reader.many("expect", "sets").iter().filter_map(|set| split_setting(set)).collect();
-        recorded.retain(|(key, _)| self.sets.iter().all(|(typed, _)| typed != key));
+        recorded.retain(|(key, _)| self.sets.iter().all(|(given, _)| given != key));
         self.sets.splice(..0, recorded);
         if self.interleaving == 0 {
             let weave = reader.one("expect", "weave").and_then(|text| text.parse().ok());
@@ -85,7 +85,7 @@ impl Changes {
     }
 
     /// Formats the changes as shell-quoted arguments, each preceded by a space.
-    pub fn typed(&self) -> String {
+    pub fn shell_arguments(&self) -> String {
         self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
     }
 
@@ -145,7 +145,8 @@ mod tests {
             interleaving: 3,
             ..Changes::default()
         };
-        let typed = " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
-        assert_eq!(changes.typed(), typed);
+        let expected =
+            " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
+        assert_eq!(changes.shell_arguments(), expected);
     }
 }

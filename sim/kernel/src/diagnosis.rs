@@ -32,7 +32,7 @@ pub type Examine<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Examined, 
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
 pub fn diagnose(
     session: &Session,
-    asked: &str,
+    scenario_name: &str,
     changes: &Changes,
     run: &Examined,
     examine: Examine<'_>,
@@ -41,13 +41,13 @@ pub fn diagnose(
     if !is_final || run.outcome.class.is_none() {
         return Ok(None);
     }
-    let final_fault = session.scenario(asked, &changes.sets)?.check_settings().final_fault;
+    let final_fault = session.scenario(scenario_name, &changes.sets)?.check_settings().final_fault;
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }
     let mut sets = changes.sets.clone();
     sets.push(("check.final_fault".to_string(), "none".to_string()));
-    let scenario = session.scenario(asked, &sets)?;
+    let scenario = session.scenario(scenario_name, &sets)?;
     let options = session.options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
     let replay = examine(&scenario, &options)?.outcome;
     let check = run.outcome.violations.first().map(|violation| &violation.check);

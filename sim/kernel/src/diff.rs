@@ -16,7 +16,7 @@ use seed::scenario::Scenario;
 
 use crate::error::Error;
 use crate::session::Session;
-use crate::verify::{Parting, Print, compare, part};
+use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
 /// One of the two runs.
 #[non_exhaustive]
@@ -34,7 +34,7 @@ pub struct DiffResult {
     /// The number of entries in each run.
     pub totals: [u64; 2],
     /// Where the runs diverge; `None` if they are the same.
-    pub parting: Option<Parting>,
+    pub parting: Option<DivergencePoint>,
 }
 
 impl DiffResult {
@@ -47,7 +47,7 @@ impl DiffResult {
 /// Compares two runs.
 pub fn diff(session: &Session, a: Side, b: Side) -> Result<DiffResult, Error> {
     let window = match (a.outcome(session)?, b.outcome(session)?) {
-        (Some(a), Some(b)) => match compare(&Print::from(&a), &Print::from(&b)) {
+        (Some(a), Some(b)) => match compare(&RunFingerprint::from(&a), &RunFingerprint::from(&b)) {
             Some(difference) => difference.window,
             None => return Ok(DiffResult { totals: [a.events, b.events], parting: None }),
         },
@@ -55,7 +55,7 @@ pub fn diff(session: &Session, a: Side, b: Side) -> Result<DiffResult, Error> {
     };
     let (a, total_a) = a.entries(session, window.clone())?;
     let (b, total_b) = b.entries(session, window)?;
-    Ok(DiffResult { totals: [total_a, total_b], parting: part(&a, &b) })
+    Ok(DiffResult { totals: [total_a, total_b], parting: find_divergence(&a, &b) })
 }
 
 impl Side {

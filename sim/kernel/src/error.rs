@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use host::text::Unread;
+use host::text::ReadError;
 use seed::doc::Problem;
 use seed::outcome::exit;
 
@@ -37,10 +37,11 @@ impl Error {
 
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
-    pub fn unrun(what: &str, why: String) -> Error {
-        let own = why.starts_with(seed::run::PANICKED) || why.starts_with(seed::run::NO_THREAD);
-        let code = if own { exit::IO } else { exit::DATA };
-        Error { code, text: format!("{what}: {why}") }
+    pub fn run_failed(context: &str, why: String) -> Error {
+        let is_internal =
+            why.starts_with(seed::run::PANICKED) || why.starts_with(seed::run::NO_THREAD);
+        let code = if is_internal { exit::IO } else { exit::DATA };
+        Error { code, text: format!("{context}: {why}") }
     }
 
     /// An error for a file that could not be read or written.
@@ -65,11 +66,11 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-impl From<Unread> for Error {
-    fn from(why: Unread) -> Error {
+impl From<ReadError> for Error {
+    fn from(why: ReadError) -> Error {
         match why {
-            Unread::Io(text) => Error { code: exit::IO, text },
-            Unread::Data(problem) => Error::data(problem.to_string()),
+            ReadError::Io(text) => Error { code: exit::IO, text },
+            ReadError::Data(problem) => Error::data(problem.to_string()),
         }
     }
 }

@@ -9,11 +9,11 @@ use crate::error::Error;
 /// Writes a file atomically, so that readers never see partial contents. A symlink is followed
 /// rather than replaced. A device or pipe is written to directly.
 pub fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
-    write_atomically_by(path, |file| file.write_all(text.as_bytes()))
+    write_atomically_with(path, |file| file.write_all(text.as_bytes()))
 }
 
 /// Like [`write_atomically`], but `write` streams the contents.
-pub fn write_atomically_by(
+pub fn write_atomically_with(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
 ) -> Result<(), Error> {
@@ -22,7 +22,7 @@ pub fn write_atomically_by(
         let mut file = BufWriter::new(fs::File::create(path)?);
         write(&mut file).and_then(|()| file.flush())
     };
-    if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
+    if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return write_to(path).map_err(|e| Error::io(path, &e));
     }
     let mut name = path.as_os_str().to_os_string();
@@ -40,16 +40,17 @@ pub fn write_atomically_by(
 ///
 /// Also rejects an existing file whose extension and first bytes both differ from those of `kind`,
 /// such as the profile that was just read.
-pub fn writable(path: &Path, kind: &str) -> Result<(), Error> {
-    let begins = |head: &[u8]| {
-        let mut first = vec![0; head.len()];
+pub fn check_writable(path: &Path, kind: &str) -> Result<(), Error> {
+    let starts_with = |magic: &[u8]| {
+        let mut first = vec![0; magic.len()];
         fs::File::open(path).is_ok_and(|mut file| file.read_exact(&mut first).is_ok())
-            && first == head
+            && first == magic
     };
-    let heads = [("html", b"<!doctype html>".as_slice()), ("json", b"[\n{"), ("edn", b"{:index")];
+    let signatures =
+        [("html", b"<!doctype html>".as_slice()), ("json", b"[\n{"), ("edn", b"{:index")];
     if path.is_file()
         && path.extension().is_some_and(|own| !own.eq_ignore_ascii_case(kind))
-        && !heads.iter().any(|(of, head)| *of == kind && begins(head))
+        && !signatures.iter().any(|(of, magic)| *of == kind && starts_with(magic))
     {
         let text = format!(
             "{} already exists and is not a .{kind} file; choose another output path",
@@ -57,13 +58,13 @@ pub fn writable(path: &Path, kind: &str) -> Result<(), Error> {
         );
         return Err(Error::usage(text));
     }
-    let tried = match fs::File::create_new(path) {
+    let probe = match fs::File::create_new(path) {
         Ok(_) => fs::remove_file(path),
         Err(_) if path.is_dir() => Err(std::io::ErrorKind::IsADirectory.into()),
         Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
         Err(e) => Err(e),
     };
-    tried.map_err(|e| Error::io(path, &e))
+    probe.map_err(|e| Error::io(path, &e))
 }
 
 /// Returns the path relative to the current directory if it is inside it, and unchanged otherwise.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use judge::recorded::Options;
 
 use crate::error::Error;
-use reading::Reading;
+use reading::HistoryReader;
 pub use tally::{Event, Tally};
 
 /// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event` immediately.
@@ -23,11 +23,11 @@ pub fn check(
     tally: &mut Tally,
     on_event: &mut dyn FnMut(Event<'_>),
 ) -> Result<(), Error> {
-    let mut reading = Reading::new(path, options, tally, on_event);
+    let mut reading = HistoryReader::new(path, options, tally, on_event);
     for line in source::lines(path, None)? {
-        reading.line(line?)?;
+        reading.push_line(line?)?;
     }
-    reading.end(true)
+    reading.finish(true)
 }
 
 /// Like [`check`], for a file that is still being written. Returns at the first violation that no later line
@@ -39,5 +39,5 @@ pub fn follow(
     tally: &mut Tally,
     on_event: &mut dyn FnMut(Event<'_>),
 ) -> Result<(), Error> {
-    watch::watch(path, idle, Reading::new(path, options, tally, on_event))
+    watch::watch(path, idle, HistoryReader::new(path, options, tally, on_event))
 }

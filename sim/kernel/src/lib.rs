@@ -26,11 +26,11 @@ pub mod cause;
 pub mod changes;
 pub mod claims;
 pub mod error;
-pub mod kept;
 pub mod library;
 pub mod origin;
 pub mod replay;
 pub mod result;
+pub mod saved_plans;
 
 pub mod seeds;
 mod serve;

@@ -18,12 +18,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use host::settings::nearest;
-use host::text::{self, Unread, is_toml, quoted};
+use host::text::{self, ReadError, is_toml, quoted};
 
-pub use incidents::Told;
+pub use incidents::IncidentEntry;
 use seed::doc::{Doc, Item, Problem, Value};
 use seed::registry::{Builtin, Registry, unknown};
-use seed::scenario::{FULL, OPTIONAL_KEYS, Scenario, today};
+use seed::scenario::{FULL, OPTIONAL_KEYS, Scenario, canonical_key};
 
 /// Why a scenario could not be loaded.
 #[derive(Debug)]
@@ -69,32 +69,35 @@ impl Library {
     }
 
     /// Returns a subdirectory of the registry's home directory, if it exists.
-    fn folder(&self, folder: &str) -> Option<PathBuf> {
-        let folder = self.root.as_ref()?.join(self.registry.home()).join(folder);
-        folder.is_dir().then_some(folder)
+    fn subdirectory(&self, dir: &str) -> Option<PathBuf> {
+        let dir = self.root.as_ref()?.join(self.registry.home()).join(dir);
+        dir.is_dir().then_some(dir)
     }
 
     /// Maps each name in a subdirectory to its path, or to `None` if the file is compiled in.
-    fn files(&self, folder: &str, builtin: &[Builtin]) -> BTreeMap<String, Option<PathBuf>> {
-        let folder_is_reports = folder == self.reports();
-        let Some(folder) = self.folder(folder) else {
-            return compiled(builtin, folder).map(|(name, _)| (name.to_string(), None)).collect();
+    fn files(&self, dir: &str, builtin: &[Builtin]) -> BTreeMap<String, Option<PathBuf>> {
+        let is_reports = dir == self.reports_dir();
+        let Some(dir) = self.subdirectory(dir) else {
+            return builtin_files(builtin, dir).map(|(name, _)| (name.to_string(), None)).collect();
         };
-        let paths = fs::read_dir(folder).into_iter().flatten().filter_map(|e| Some(e.ok()?.path()));
-        let word = |path: &Path| text::stem(path.file_name()?.to_str()?).map(str::to_string);
+        let paths = fs::read_dir(dir).into_iter().flatten().filter_map(|e| Some(e.ok()?.path()));
+        let stem = |path: &Path| text::stem(path.file_name()?.to_str()?).map(str::to_string);
         let mut paths: Vec<PathBuf> = paths.collect();
         // Sort lowercase `.toml` last, because the last path for a name wins.
         paths.sort_by_key(|path| (path.extension().is_some_and(|e| e == "toml"), path.clone()));
         // In the released version, report files were named by number.
-        let named = |word: String| match folder_is_reports {
-            true => self.registry.report(&word).0.to_string(),
-            false => word,
+        let canonical_name = |stem: String| match is_reports {
+            true => self.registry.report(&stem).0.to_string(),
+            false => stem,
         };
-        paths.into_iter().filter_map(|path| Some((named(word(&path)?), Some(path)))).collect()
+        paths
+            .into_iter()
+            .filter_map(|path| Some((canonical_name(stem(&path)?), Some(path))))
+            .collect()
     }
 
-    fn names(&self, folder: &str, builtin: &[Builtin]) -> Vec<String> {
-        self.files(folder, builtin).into_keys().collect()
+    fn names(&self, dir: &str, builtin: &[Builtin]) -> Vec<String> {
+        self.files(dir, builtin).into_keys().collect()
     }
 
     /// Returns the names of all scenarios.
@@ -104,22 +107,22 @@ impl Library {
 
     /// Returns the names of all published reports that have a layout.
     pub fn document_names(&self) -> Vec<String> {
-        self.names(self.reports(), &self.registry.documents)
+        self.names(self.reports_dir(), &self.registry.documents)
     }
 
     /// Returns the file name and text of a report's layout.
     pub fn document(&self, name: &str) -> Result<(String, String), LoadError> {
-        self.text(self.reports(), &self.registry.documents, self.registry.report(name).0)
+        self.read_named(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
     }
 
     /// The title of a report; `None` if its file cannot be read.
     pub fn document_title(&self, name: &str) -> Option<String> {
-        self.title_in(self.reports(), &self.registry.documents, self.registry.report(name).0)
+        self.title_in(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
     }
 
     /// The name of the reports directory, which may still be the legacy `documents`.
-    fn reports(&self) -> &'static str {
-        if self.folder("documents").is_some() { "documents" } else { "reports" }
+    fn reports_dir(&self) -> &'static str {
+        if self.subdirectory("documents").is_some() { "documents" } else { "reports" }
     }
 
     /// The title of a scenario; `None` if its file cannot be read.
@@ -152,12 +155,12 @@ impl Library {
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("study");
             return Ok((name.to_string(), name_or_path.to_string(), read(path)?));
         }
-        let (file, text) = self.text("studies", &self.registry.studies, name_or_path)?;
+        let (file, text) = self.read_named("studies", &self.registry.studies, name_or_path)?;
         Ok((name_or_path.to_string(), file, text))
     }
 
-    fn title_in(&self, folder: &str, builtin: &[Builtin], name: &str) -> Option<String> {
-        let (file, text) = self.text(folder, builtin, name).ok()?;
+    fn title_in(&self, dir: &str, builtin: &[Builtin], name: &str) -> Option<String> {
+        let (file, text) = self.read_named(dir, builtin, name).ok()?;
         let doc = Doc::parse(&file, &text, "").ok()?;
         match &doc.get("title")?.value {
             Value::One(title) => Some(title.clone()),
@@ -166,29 +169,29 @@ impl Library {
     }
 
     /// Returns the file name and text of the entry `name` in a subdirectory.
-    fn text(
+    fn read_named(
         &self,
-        folder: &str,
+        dir: &str,
         builtin: &[Builtin],
         name: &str,
     ) -> Result<(String, String), LoadError> {
-        let files = self.files(folder, builtin);
+        let files = self.files(dir, builtin);
         let Some(path) = files.get(name) else {
             let mut names: Vec<String> = files.into_keys().collect();
-            if folder == "scenarios" {
-                let more = self.names(INCIDENTS, builtin);
-                if more.iter().any(|other| other == name) {
-                    return self.text(INCIDENTS, builtin, name);
+            if dir == "scenarios" {
+                let incidents = self.names(INCIDENTS, builtin);
+                if incidents.iter().any(|other| other == name) {
+                    return self.read_named(INCIDENTS, builtin, name);
                 }
-                names.extend(more);
+                names.extend(incidents);
             }
-            let kind = if folder == "studies" { "study" } else { folder.trim_end_matches('s') };
+            let kind = if dir == "studies" { "study" } else { dir.trim_end_matches('s') };
             return Err(LoadError::Usage(format!("unknown {kind} `{name}`{}", hint(name, &names))));
         };
-        let file = format!("{}/{folder}/{name}.toml", self.registry.home());
+        let file = format!("{}/{dir}/{name}.toml", self.registry.home());
         let text = match path {
             Some(path) => read(path)?,
-            None => compiled(builtin, folder)
+            None => builtin_files(builtin, dir)
                 .find(|(n, _)| *n == name)
                 .expect("the name is among the built-in files")
                 .1
@@ -208,22 +211,25 @@ impl Library {
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("scenario");
             (name.to_string(), name_or_path.to_string(), read(path)?)
         } else {
-            let (file, text) = self.text("scenarios", &self.registry.scenarios, name_or_path)?;
+            let (file, text) =
+                self.read_named("scenarios", &self.registry.scenarios, name_or_path)?;
             (name_or_path.to_string(), file, text)
         };
         let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
-        let mut doc = self.like(doc, name_or_path)?;
+        let mut doc = self.resolve_like(doc, name_or_path)?;
         // A path without a directory is relative to the current directory.
-        let folder = Path::new(&file).parent().filter(|folder| !folder.as_os_str().is_empty());
+        let dir = Path::new(&file).parent().filter(|dir| !dir.as_os_str().is_empty());
         let root = self.root().filter(|_| !is_toml(name_or_path)).unwrap_or(Path::new(""));
-        let here = root.join(folder.unwrap_or(Path::new(".")));
+        let here = root.join(dir.unwrap_or(Path::new(".")));
         let here = std::path::absolute(here).unwrap_or_default();
         doc.fill(HERE, &here.display().to_string());
-        command(&mut doc);
+        expand_program(&mut doc);
         for (key, value) in sets {
             match key.as_str() {
                 "profile" => doc.set(key, value),
-                name if machine::NAMES.contains(&name) => doc.set("profile.measured", value),
+                name if machine::MEASURED_KEYS.contains(&name) => {
+                    doc.set("profile.measured", value)
+                }
                 _ => {}
             }
         }
@@ -234,11 +240,11 @@ impl Library {
         if doc.has_table(FULL) {
             // Report errors in `[full]` even if full scale was not requested.
             Scenario::read(&name, &full, self.registry).map_err(LoadError::Data)?;
-            let own = machine::word(&doc, "scale").unwrap_or_default();
+            let model_scale = machine::scalar(&doc, "scale").unwrap_or_default();
             for (_, scale) in sets.iter().filter(|(key, _)| key == "scale") {
-                if *scale != "1" && *scale != own {
+                if *scale != "1" && *scale != model_scale {
                     let text = format!(
-                        "--set: scale must be {own} (this scaled model) or 1 (the full-scale \
+                        "--set: scale must be {model_scale} (this scaled model) or 1 (the full-scale \
                          system)"
                     );
                     return Err(LoadError::Usage(text));
@@ -251,18 +257,18 @@ impl Library {
         let read = |doc: &Doc| {
             let mut scenario =
                 Scenario::read(&name, doc, self.registry).map_err(LoadError::Data)?;
-            if let Some(cure) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
-                beside(name_or_path, cure);
+            if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
+                resolve_adjacent(name_or_path, fix);
             }
             Ok(scenario)
         };
-        let plain = read(&doc)?;
+        let base = read(&doc)?;
         if sets.is_empty() {
-            return Ok(plain);
+            return Ok(base);
         }
-        let known: Vec<&str> = plain.effective.iter().map(|e| e.key.as_str()).collect();
+        let known: Vec<&str> = base.effective.iter().map(|e| e.key.as_str()).collect();
         for (key, value) in sets {
-            doc.set(&resolve(key, &known)?, value);
+            doc.set(&resolve_key(key, &known)?, value);
         }
         read(&doc)
     }
@@ -274,11 +280,11 @@ const INCIDENTS: &str = "scenarios/incidents";
 
 /// Returns the built-in files of a directory. The names of built-in files in a nested directory
 /// have that directory as a prefix.
-fn compiled<'a>(builtin: &'a [Builtin], folder: &'a str) -> impl Iterator<Item = Builtin> + 'a {
-    let inner = folder.split_once('/').map_or("", |(_, inner)| inner);
+fn builtin_files<'a>(builtin: &'a [Builtin], dir: &'a str) -> impl Iterator<Item = Builtin> + 'a {
+    let inner = dir.split_once('/').map_or("", |(_, inner)| inner);
     builtin.iter().filter_map(move |(path, text)| {
-        let (below, name) = path.split_once('/').unwrap_or(("", path));
-        (below == inner).then_some((name, *text))
+        let (prefix, name) = path.split_once('/').unwrap_or(("", path));
+        (prefix == inner).then_some((name, *text))
     })
 }
 
@@ -287,7 +293,7 @@ const HERE: &str = "{here}";
 
 /// Expands `cluster.program`, a shorthand for the node that runs a command. Its value is a command
 /// line or a list of arguments.
-fn command(doc: &mut Doc) {
+fn expand_program(doc: &mut Doc) {
     let Some(Item { value, place }) = doc.get("cluster.program").cloned() else { return };
     let line = match value {
         Value::One(line) => line,
@@ -300,7 +306,7 @@ fn command(doc: &mut Doc) {
 
 /// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
 /// file's path.
-pub(crate) fn beside(path: &str, name: &mut String) {
+pub(crate) fn resolve_adjacent(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
     if is_toml(path) && file.is_file() {
@@ -311,12 +317,12 @@ pub(crate) fn beside(path: &str, name: &mut String) {
 /// Returns the suggestion to append to an unknown name: the names that it is a prefix of, or else
 /// the closest name, or else all names.
 fn hint(name: &str, names: &[String]) -> String {
-    let begins = |n: &&str| !name.is_empty() && n.starts_with(name);
-    let begin: Vec<&str> = names.iter().map(String::as_str).filter(begins).collect();
-    let near = match begin[..] {
+    let has_prefix = |n: &&str| !name.is_empty() && n.starts_with(name);
+    let completions: Vec<&str> = names.iter().map(String::as_str).filter(has_prefix).collect();
+    let near = match completions[..] {
         [] => nearest(name, names.iter().map(String::as_str)),
         [one] => Some(one),
-        _ => return format!("; names with that prefix: {}", begin.join(", ")),
+        _ => return format!("; names with that prefix: {}", completions.join(", ")),
     };
     match near {
         Some(near) => format!("; did you mean `{near}`?"),
@@ -330,37 +336,37 @@ fn hint(name: &str, names: &[String]) -> String {
 
 fn read(path: &Path) -> Result<String, LoadError> {
     text::read(path).map_err(|why| match why {
-        Unread::Io(text) => LoadError::Io(text),
-        Unread::Data(problem) => LoadError::Data(vec![problem]),
+        ReadError::Io(text) => LoadError::Io(text),
+        ReadError::Data(problem) => LoadError::Data(vec![problem]),
     })
 }
 
 /// If `--set` names a table with at most this many keys, the error lists them.
-const KEYS_MAX: usize = 8;
+const LISTED_KEYS_MAX: usize = 8;
 
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
 /// only key with that suffix.
-fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
-    let today = today(key);
-    let key = today.as_str();
+fn resolve_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
+    let current_name = canonical_key(key);
+    let key = current_name.as_str();
     let constant = format!("{key}.value");
     if let Some(exact) = known.iter().find(|k| **k == key || **k == constant) {
         return Ok((*exact).to_string());
     }
-    let tails = [format!(".{key}"), format!(".{constant}")];
-    let mut ends: Vec<&&str> =
-        known.iter().filter(|k| tails.iter().any(|t| k.ends_with(t))).collect();
+    let suffixes = [format!(".{key}"), format!(".{constant}")];
+    let mut matching: Vec<&&str> =
+        known.iter().filter(|k| suffixes.iter().any(|t| k.ends_with(t))).collect();
     // Every profile constant has a `value` key, so a bare `value` refers only to a workload's.
-    ends.retain(|k| key != "value" || !k.starts_with("profile."));
+    matching.retain(|k| key != "value" || !k.starts_with("profile."));
     let table = format!("{key}.");
-    let below: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
-    let optional = OPTIONAL_KEYS.iter().find(|k| **k == key || k.ends_with(&tails[0]));
-    match ends.as_slice() {
+    let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
+    let optional = OPTIONAL_KEYS.iter().find(|k| **k == key || k.ends_with(&suffixes[0]));
+    match matching.as_slice() {
         [] if let Some(optional) = optional => Ok((*optional).to_string()),
         [one] => Ok((**one).to_string()),
-        [] if (1..=KEYS_MAX).contains(&below.len()) => Err(LoadError::Usage(format!(
+        [] if (1..=LISTED_KEYS_MAX).contains(&children.len()) => Err(LoadError::Usage(format!(
             "--set: `{key}` is a table, not a value; set one of its keys: {}",
-            below.join(", ")
+            children.join(", ")
         ))),
         [] => {
             let last =
@@ -380,8 +386,12 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
 /// Returns the full key that `--set` resolves `key` to, or `None` if it is unknown or ambiguous.
 pub fn whole_key(scenario: &Scenario, key: &str) -> Option<String> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
-    resolve(key, &known).ok()
+    resolve_key(key, &known).ok()
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::IncidentEntry as Told;
 
 #[cfg(test)]
 mod tests {
@@ -393,18 +403,18 @@ mod tests {
     fn lowercase_extension_takes_precedence() {
         let root = std::env::temp_dir().join(format!("wavetank-words-{}", std::process::id()));
         let registry = seed::run::leak(Registry::default());
-        let folder = root.join(registry.home()).join("scenarios");
-        fs::create_dir_all(&folder).unwrap();
-        let endings = ["toml", "TOML", "Toml", "tomL"];
+        let dir = root.join(registry.home()).join("scenarios");
+        fs::create_dir_all(&dir).unwrap();
+        let extensions = ["toml", "TOML", "Toml", "tomL"];
         for n in 0..32 {
-            for i in 0..endings.len() {
-                let ending = endings[(i + n) % endings.len()];
-                fs::write(folder.join(format!("mine{n}.{ending}")), ending).unwrap();
+            for i in 0..extensions.len() {
+                let extension = extensions[(i + n) % extensions.len()];
+                fs::write(dir.join(format!("mine{n}.{extension}")), extension).unwrap();
             }
         }
-        fs::write(folder.join("loud.TOML"), "TOML").unwrap();
+        fs::write(dir.join("loud.TOML"), "TOML").unwrap();
         let library = Library { registry, root: Some(root.clone()) };
-        let text = |name: &str| library.text("scenarios", &[], name).unwrap().1;
+        let text = |name: &str| library.read_named("scenarios", &[], name).unwrap().1;
         assert!((0..32).all(|n| text(&format!("mine{n}")) == "toml"));
         assert_eq!((text("loud").as_str(), library.scenario_names().len()), ("TOML", 33));
         fs::remove_dir_all(&root).unwrap();

@@ -33,7 +33,7 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin of a run of `scenario` by this executable.
-    pub fn here(scenario: &Scenario) -> Origin {
+    pub fn current(scenario: &Scenario) -> Origin {
         let values = scenario_digest(scenario, |_| true);
         let version = env!("CARGO_PKG_VERSION").to_string();
         let build = build_hash().map_or("unknown".to_string(), |hash| hash[..16].to_string());
@@ -63,23 +63,23 @@ impl Origin {
 
     /// Formats the warning for a `failure` that was recorded under this origin, and did not recur
     /// under `current`.
-    pub fn not_reproduced(&self, what: &str, here: &Origin) -> String {
-        let other_build = (&self.version, &self.build) != (&here.version, &here.build);
-        let changed = match (other_build, self.scenario != here.scenario) {
+    pub fn not_reproduced(&self, failure: &str, current: &Origin) -> String {
+        let other_build = (&self.version, &self.build) != (&current.version, &current.build);
+        let changed = match (other_build, self.scenario != current.scenario) {
             (true, false) => "another build",
             (false, true) => "another version of the scenario",
             (true, true) => "another build and another version of the scenario",
             (false, false) => {
                 return format!(
-                    "warning: {what} did not recur, though the build and the scenario are the same\n  \
+                    "warning: {failure} did not recur, though the build and the scenario are the same\n  \
                      Check options such as --plant, and check determinism with `verify`.\n"
                 );
             }
         };
         format!(
-            "warning: {what} was recorded with {changed}, and did not recur here\n  \
+            "warning: {failure} was recorded with {changed}, and did not recur here\n  \
              recorded  {self}\n  \
-             here      {here}\n  \
+             here      {current}\n  \
              Any change can make it a different run, so this alone does not show that the failure is fixed.\n"
         )
     }
@@ -93,13 +93,13 @@ impl fmt::Display for Origin {
 
 /// Returns `FILE.origin` for the seed list `FILE`. Origins are stored separately so that scripts
 /// can easily read the list.
-fn file_beside(seeds: &Path) -> PathBuf {
+fn sidecar_path(seeds: &Path) -> PathBuf {
     seeds.with_added_extension("origin")
 }
 
 /// Writes the `.origin` file of a seed list, with one line per scenario. Does nothing if the list
 /// is a pipe or a device.
-pub fn write_beside<'a>(
+pub fn write_sidecar<'a>(
     seeds: &Path,
     origins: impl Iterator<Item = (&'a str, &'a Origin)>,
 ) -> Result<(), Error> {
@@ -108,13 +108,13 @@ pub fn write_beside<'a>(
     }
     let line = |(name, origin): (&str, &Origin)| format!("{} {name}\n", origin.token());
     let lines: String = origins.map(line).collect();
-    write_atomically(&file_beside(seeds), &format!("{FILE_HEADER}\n{lines}"))
+    write_atomically(&sidecar_path(seeds), &format!("{FILE_HEADER}\n{lines}"))
 }
 
 /// Reads the origins of a seed list, by scenario. The map is empty if there is no `.origin` file,
 /// as for a hand-written list.
-pub(crate) fn read_beside(seeds: &Path) -> Result<BTreeMap<String, Origin>, Error> {
-    let path = file_beside(seeds);
+pub(crate) fn read_sidecar(seeds: &Path) -> Result<BTreeMap<String, Origin>, Error> {
+    let path = sidecar_path(seeds);
     if !path.is_file() {
         return Ok(BTreeMap::new());
     }

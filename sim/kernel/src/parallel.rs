@@ -23,54 +23,54 @@ pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Returns the requested number of concurrent jobs, or by default one per core.
-pub fn jobs(asked: Option<u16>) -> usize {
+pub fn jobs(requested: Option<u16>) -> usize {
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
-    asked.map_or_else(cores, usize::from)
+    requested.map_or_else(cores, usize::from)
 }
 
 /// Calls `work` for each index in `0..count` on up to `threads` threads, and passes each result to
 /// `on_result` on the calling thread. No item starts once `stop` returns true.
-pub fn each<T: Send>(
-    pieces: usize,
+pub fn for_each<T: Send>(
+    count: usize,
     threads: usize,
     stop: Stop<'_>,
     work: impl Fn(usize) -> T + Sync,
-    mut hear: impl FnMut(usize, T),
+    mut on_result: impl FnMut(usize, T),
 ) {
     let next = AtomicUsize::new(0);
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     std::thread::scope(|scope| {
-        for _ in 0..threads.min(pieces) {
-            let tell = tell.clone();
+        for _ in 0..threads.min(count) {
+            let sender = sender.clone();
             let next = &next;
             let work = &work;
             scope.spawn(move || {
                 while !stop() {
-                    let piece = next.fetch_add(1, Ordering::Relaxed);
-                    if piece >= pieces || tell.send((piece, work(piece))).is_err() {
+                    let index = next.fetch_add(1, Ordering::Relaxed);
+                    if index >= count || sender.send((index, work(index))).is_err() {
                         return;
                     }
                 }
             });
         }
-        drop(tell);
-        told.into_iter().for_each(|(piece, came)| hear(piece, came));
+        drop(sender);
+        receiver.into_iter().for_each(|(index, result)| on_result(index, result));
     });
 }
 
 /// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
 /// omitted. `progress` receives the numbers of finished and failed runs.
-pub fn runs(
+pub fn run_all(
     session: &Session,
-    wanted: &[(&Arc<Scenario>, Options)],
+    requests: &[(&Arc<Scenario>, Options)],
     stop: Stop<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BTreeMap<usize, Outcome>, Error> {
     let mut done = BTreeMap::new();
     let mut failed = 0;
-    let one = |i: usize| run(wanted[i].0, session.registry, &wanted[i].1);
+    let run_one = |i: usize| run(requests[i].0, session.registry, &requests[i].1);
     progress(0, 0);
-    each(wanted.len(), jobs(None), stop, one, |i, outcome| {
+    for_each(requests.len(), jobs(None), stop, run_one, |i, outcome| {
         failed += u64::from(outcome.as_ref().is_ok_and(Outcome::failed));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);
@@ -84,20 +84,20 @@ mod tests {
 
     #[test]
     fn each_item_runs_once_and_none_starts_after_stop() {
-        let mut heard = BTreeMap::new();
-        let end = AtomicUsize::new(0);
-        each(
+        let mut results = BTreeMap::new();
+        let started = AtomicUsize::new(0);
+        for_each(
             100,
             3,
             &|| false,
             |i| i * i,
             |i, square| {
-                heard.insert(i, square);
+                results.insert(i, square);
             },
         );
-        assert!(heard.len() == 100 && heard.iter().all(|(i, square)| i * i == *square));
-        let stop = || end.load(Ordering::SeqCst) >= 5;
-        each(100, 1, &stop, |_| end.fetch_add(1, Ordering::SeqCst), |_, _| ());
-        assert_eq!(end.load(Ordering::SeqCst), 5);
+        assert!(results.len() == 100 && results.iter().all(|(i, square)| i * i == *square));
+        let stop = || started.load(Ordering::SeqCst) >= 5;
+        for_each(100, 1, &stop, |_| started.fetch_add(1, Ordering::SeqCst), |_, _| ());
+        assert_eq!(started.load(Ordering::SeqCst), 5);
     }
 }

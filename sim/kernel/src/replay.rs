@@ -12,8 +12,8 @@ use serde::Serialize;
 use crate::changes::Changes;
 use crate::error::Error;
 use crate::files::write_atomically;
-use crate::kept;
 use crate::origin::Origin;
+use crate::saved_plans;
 use crate::session::Session;
 use crate::shrink::{Failure as Kind, ShrinkResult};
 
@@ -48,7 +48,7 @@ fn expect(
         mute: changes.mute.clone(),
         weave: changes.interleaving,
         digest: digest.to_string(),
-        envelope: kept::envelope(root, scenario)?,
+        envelope: saved_plans::envelope(root, scenario)?,
     })
 }
 
@@ -74,7 +74,7 @@ pub fn save_shrunk(
     let mut changes = Changes { interleaving: best.case.weave, ..changes.clone() };
     let expect = expect(root, &changes, &result.scenario, &result.failure, &best.digest)?;
     let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
-    let path = kept::path(root, &plan, directory)?;
+    let path = saved_plans::path(root, &plan, directory)?;
     write_atomically(&root.join(&path), &plan.artifact())?;
     changes.plan = Some(path.clone());
     Ok(SavedPlan { path, changes })
@@ -116,7 +116,7 @@ impl Replay {
             ),
             (None, None) => return None,
         };
-        let here = Origin::here(scenario);
+        let here = Origin::current(scenario);
         let same_origin = recorded == here;
         Some(Replay { what, recorded, here, same_origin, reproduced })
     }

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use seed::evidence::{Mistake, Operation};
-use seed::outcome::{Class, Examined, Excuse, FaultTally, Idle, SymptomSeen, Verdict, Violation};
+use seed::outcome::{
+    Class, Examined, Excuse, FaultTally, IneffectiveFault, SymptomResult, Verdict, Violation,
+};
 use serde::{Deserialize, Serialize};
 
 /// The result of one seed.
@@ -39,7 +41,7 @@ pub struct SeedResult {
     /// Statistics for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// The scenario's symptoms, and whether each was seen.
-    pub shown: Vec<SymptomSeen>,
+    pub shown: Vec<SymptomResult>,
     /// The result of the scenario's fix with the same seed, if that was also run.
     pub cure: Option<Box<SeedResult>>,
     /// Further details, present only if the seed ran.
@@ -68,7 +70,7 @@ pub struct SeedResult {
 pub struct Details {
     /// Planned faults that had no effect.
     #[serde(default)]
-    pub idle: Vec<Idle>,
+    pub idle: Vec<IneffectiveFault>,
     /// The number of invariants that could have failed the run.
     #[serde(default)]
     pub watched: u64,
@@ -157,7 +159,11 @@ impl SeedResult {
             |(name, count): &(String, u64)| Sometimes { name: name.clone(), count: *count };
         let counts = evidence.counts.iter();
         let details = Details {
-            idle: outcome.idle.iter().map(|idle| Idle { fired: None, ..idle.clone() }).collect(),
+            idle: outcome
+                .idle
+                .iter()
+                .map(|idle| IneffectiveFault { fired: None, ..idle.clone() })
+                .collect(),
             watched: outcome.watched,
             excused: outcome.excused.clone(),
             charged: outcome.charged.iter().map(ToString::to_string).collect(),

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::files::{write_atomically, write_atomically_by};
+use crate::files::{write_atomically, write_atomically_with};
 use crate::hash::short_hash;
 use crate::json;
 
@@ -37,19 +37,19 @@ pub type Lines = BTreeMap<u64, String>;
 /// What to do if a directory already has results with a different envelope, that is, from other
 /// inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Foreign {
+pub enum OnMismatch {
     /// Fail, because the user may still need the results.
     Refuse,
     /// Discard the results and start again.
     Replace,
     /// Fail, and also fail if there is no sweep to resume. The same sweep from another build is
     /// opened unchanged.
-    Demand,
+    RequireExisting,
 }
 
 impl ResultFile {
     /// Replaces the envelope and the results of a locked directory.
-    pub fn begin(
+    pub fn create(
         dir: &Path,
         lock: File,
         envelope: &impl Serialize,
@@ -90,22 +90,22 @@ impl ResultFile {
 
     /// Atomically replaces the file's contents with `lines`.
     pub fn replace(&mut self, lines: &Lines) -> Result<(), Error> {
-        write_atomically_by(&self.path, |out| {
+        write_atomically_with(&self.path, |out| {
             lines.values().try_for_each(|line| out.write_all(seal(line).as_bytes()))
         })
     }
 
     /// Sorts the file by seed and drops duplicate and corrupt lines, if necessary. Only one line is
     /// in memory at a time.
-    pub fn tidy(&mut self) -> Result<(), Error> {
-        let failure = |e| Error::io(&self.path, &e);
-        let file = File::open(&self.path).map_err(failure)?;
-        let (places, is_tidy) = places(&file).map_err(failure)?;
-        if is_tidy {
+    pub fn compact(&mut self) -> Result<(), Error> {
+        let to_error = |e| Error::io(&self.path, &e);
+        let file = File::open(&self.path).map_err(to_error)?;
+        let (spans, is_compact) = index_lines(&file).map_err(to_error)?;
+        if is_compact {
             return Ok(());
         }
-        write_atomically_by(&self.path, |out| {
-            places.into_values().try_for_each(|(at, len)| {
+        write_atomically_with(&self.path, |out| {
+            spans.into_values().try_for_each(|(at, len)| {
                 let mut line = vec![0; len];
                 file.read_exact_at(&mut line, at).and_then(|()| out.write_all(&line))
             })
@@ -113,31 +113,31 @@ impl ResultFile {
     }
 
     /// Atomically replaces the file's contents with `text`, unless they are already equal.
-    pub fn settle(&mut self, text: &str) -> Result<(), Error> {
-        let there = read(&self.path)?.unwrap_or_default();
-        if text.as_bytes() == there { Ok(()) } else { write_atomically(&self.path, text) }
+    pub fn write_if_changed(&mut self, text: &str) -> Result<(), Error> {
+        let current = read(&self.path)?.unwrap_or_default();
+        if text.as_bytes() == current { Ok(()) } else { write_atomically(&self.path, text) }
     }
 }
 
 /// The offset and length of a line, in bytes.
-type Place = (u64, usize);
+type LineSpan = (u64, usize);
 
 /// Returns the span of each seed's last valid line, and whether the file consists of exactly these
 /// lines in seed order.
-fn places(file: &File) -> io::Result<(BTreeMap<u64, Place>, bool)> {
+fn index_lines(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
-    let mut places = BTreeMap::new();
+    let mut spans = BTreeMap::new();
     let mut at = 0;
-    let mut is_tidy = true;
+    let mut is_compact = true;
     while reader.read_until(b'\n', &mut line)? > 0 {
-        let seed = whole_lines(&line, |(seed, _)| Some(seed)).0.pop();
-        is_tidy &= seed > places.keys().next_back().copied();
-        places.extend(seed.map(|seed| (seed, (at, line.len()))));
+        let seed = parse_lines(&line, |(seed, _)| Some(seed)).0.pop();
+        is_compact &= seed > spans.keys().next_back().copied();
+        spans.extend(seed.map(|seed| (seed, (at, line.len()))));
         at += line.len() as u64;
         line.clear();
     }
-    Ok((places, is_tidy))
+    Ok((spans, is_compact))
 }
 
 /// Takes an exclusive lock on a directory, which is held until the returned file is dropped.
@@ -187,9 +187,9 @@ pub fn check_format(dir: &Path, envelope: &[u8], latest: u64) -> Result<(), Erro
         return Ok(());
     }
     let dir = dir.display();
-    let wrote = header.tool.as_deref().unwrap_or("unknown");
+    let writer_version = header.tool.as_deref().unwrap_or("unknown");
     Err(Error::data(format!(
-        "{dir}: the results are in format {schema}, written by version {wrote}, but this program \
+        "{dir}: the results are in format {schema}, written by version {writer_version}, but this program \
          reads format {latest}; use the version that wrote them, or a later one"
     )))
 }
@@ -220,13 +220,13 @@ pub fn unseal(line: &str) -> Option<(u64, String)> {
 /// Returns the valid lines by seed, and the number of corrupt lines. A line without a newline
 /// counts as truncated.
 pub(crate) fn parse(bytes: &[u8]) -> (Lines, usize) {
-    let (lines, damaged) = whole_lines(bytes, Some);
+    let (lines, damaged) = parse_lines(bytes, Some);
     (lines.into_iter().collect(), damaged)
 }
 
 /// Passes the seed and JSON object of each valid line to `read`. Returns the results, and the
 /// number of lines that were corrupt or that `read` rejected.
-pub fn whole_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -> (Vec<T>, usize) {
+pub fn parse_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -> (Vec<T>, usize) {
     let mut lines = Vec::new();
     let mut damaged = 0;
     for piece in bytes.split_inclusive(|b| *b == b'\n') {
@@ -240,7 +240,7 @@ pub fn whole_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -
     (lines, damaged)
 }
 
-pub(crate) fn whole(lines: &Lines) -> String {
+pub(crate) fn seal_all(lines: &Lines) -> String {
     lines.values().map(|text| seal(text)).collect()
 }
 
@@ -259,23 +259,23 @@ mod tests {
     fn compact_leaves_each_valid_line_once_in_seed_order() {
         let dir = std::env::temp_dir().join(format!("wavetank-tidy-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let mut ledger = ResultFile::begin(&dir, lock(&dir).unwrap(), &json!({}), "").unwrap();
+        let mut results = ResultFile::create(&dir, lock(&dir).unwrap(), &json!({}), "").unwrap();
         let [a, b, c] = [0, 1, 2].map(|seed| seal(&sample(3)[&seed]));
         let a = a.as_str();
         let b = b.as_str();
         let c = c.as_str();
         for lines in [&[a, b, c][..], &[c, a, b], &[a, b, b, c], &["?\n", a, b, c], &[a, b, c, "{"]]
         {
-            fs::write(&ledger.path, lines.concat()).unwrap();
-            ledger.tidy().unwrap();
-            assert_eq!(fs::read_to_string(&ledger.path).unwrap(), [a, b, c].concat(), "{lines:?}");
+            fs::write(&results.path, lines.concat()).unwrap();
+            results.compact().unwrap();
+            assert_eq!(fs::read_to_string(&results.path).unwrap(), [a, b, c].concat(), "{lines:?}");
         }
         fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn crlf_line_endings_are_accepted() {
-        let text = whole(&sample(3));
+        let text = seal_all(&sample(3));
         assert_eq!(parse(text.replace('\n', "\r\n").as_bytes()), (sample(3), 0));
     }
 
@@ -283,7 +283,7 @@ mod tests {
         #[test]
         fn truncation_loses_at_most_one_line(seeds in 1u64..20, cut in any::<prop::sample::Index>()) {
             let lines = sample(seeds);
-            let text = whole(&lines);
+            let text = seal_all(&lines);
             let bytes = &text.as_bytes()[..cut.index(text.len())];
             let (kept, damaged) = parse(bytes);
             prop_assert_eq!(kept.len(), bytes.iter().filter(|b| **b == b'\n').count());
@@ -294,7 +294,7 @@ mod tests {
         #[test]
         fn flipped_bit_is_detected(at in any::<prop::sample::Index>(), bit in 0u32..8) {
             let lines = sample(5);
-            let mut bytes = whole(&lines).into_bytes();
+            let mut bytes = seal_all(&lines).into_bytes();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
             let (kept, damaged) = parse(&bytes);

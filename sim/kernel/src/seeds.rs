@@ -201,14 +201,15 @@ pub fn seeds(text: &str) -> Result<Range<u64>, String> {
 
 /// Parses `1/4`.
 pub fn shard(text: &str) -> Result<Shard, String> {
-    let wrong = || format!("`{text}` is not a shard; expected I/N with I from 1 to N, such as 1/4");
-    let (number, of) = text.split_once('/').ok_or_else(wrong)?;
-    let number: u64 = number.trim().parse().map_err(|_| wrong())?;
-    let of: u64 = of.trim().parse().map_err(|_| wrong())?;
+    let invalid =
+        || format!("`{text}` is not a shard; expected I/N with I from 1 to N, such as 1/4");
+    let (number, of) = text.split_once('/').ok_or_else(invalid)?;
+    let number: u64 = number.trim().parse().map_err(|_| invalid())?;
+    let of: u64 = of.trim().parse().map_err(|_| invalid())?;
     if of > SHARDS_MAX {
         return Err(format!("too many shards: {of}; the maximum is {SHARDS_MAX}"));
     }
-    if number == 0 || number > of { Err(wrong()) } else { Ok(Shard { number, of }) }
+    if number == 0 || number > of { Err(invalid()) } else { Ok(Shard { number, of }) }
 }
 
 #[cfg(test)]

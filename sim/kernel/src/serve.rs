@@ -23,6 +23,6 @@ pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
         study::worker::COMMAND => study::worker::serve,
         _ => return None,
     };
-    let memory = memory.parse().map(Size).map_err(|_| child::unexpected(&args));
-    Some(memory.and_then(child::limit).and_then(|()| serve(session, subject, rest)))
+    let memory = memory.parse().map(Size).map_err(|_| child::unexpected_arguments(&args));
+    Some(memory.and_then(child::set_limits).and_then(|()| serve(session, subject, rest)))
 }

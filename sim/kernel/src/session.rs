@@ -53,20 +53,22 @@ impl Session {
     /// Returns the default location for the generated files `subdir`. It is in `WAVETANK_STATE` if
     /// that is set, or else in the project's `target`, or else in the user's XDG state directory.
     /// New state is never created in the current directory.
-    pub fn state(&self, what: &str) -> PathBuf {
-        let said = |name| std::env::var_os(name).filter(|said| !said.is_empty()).map(PathBuf::from);
+    pub fn state_dir(&self, subdir: &str) -> PathBuf {
+        let env_path = |name| {
+            std::env::var_os(name).filter(|env_path| !env_path.is_empty()).map(PathBuf::from)
+        };
         let project = || self.library.root().map(|root| root.join("target"));
-        let users = || {
+        let user_state = || {
             let home = || std::env::home_dir().map(|home| home.join(".local/state"));
             // The XDG specification requires relative paths to be ignored.
-            let state = said("XDG_STATE_HOME").filter(|dir| dir.is_absolute()).or_else(home);
+            let state = env_path("XDG_STATE_HOME").filter(|dir| dir.is_absolute()).or_else(home);
             state.unwrap_or_else(std::env::temp_dir).join("wavetank")
         };
-        let told = said("WAVETANK_STATE").and_then(|dir| std::path::absolute(dir).ok());
+        let configured = env_path("WAVETANK_STATE").and_then(|dir| std::path::absolute(dir).ok());
         // The released version stored state in `./target`. Keep using it if it exists, so that
         // sweeps can resume.
-        let begun = || Some(PathBuf::from("target")).filter(|dir| dir.join(what).is_dir());
-        told.or_else(project).or_else(begun).unwrap_or_else(users).join(what)
+        let legacy = || Some(PathBuf::from("target")).filter(|dir| dir.join(subdir).is_dir());
+        configured.or_else(project).or_else(legacy).unwrap_or_else(user_state).join(subdir)
     }
 
     /// Loads a scenario by name or path, and applies the `--set` values to it.
@@ -75,24 +77,23 @@ impl Session {
     }
 
     /// Loads the scenario's fix (`shows.cure`), if it names one.
-    pub fn cure(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
-        let cure = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
-        cure.map(|name| self.scenario(name, &[])).transpose()
+    pub fn fix(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
+        let fix = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
+        fix.map(|name| self.scenario(name, &[])).transpose()
     }
 
     /// Whether `scenario`, loaded as `name_or_path`, is the fix of the scenario that it is `like`.
-    pub fn is_cure(&self, asked: &str, scenario: &Scenario) -> bool {
+    pub fn is_fix(&self, name_or_path: &str, scenario: &Scenario) -> bool {
         let like = &scenario.head.like.0;
         let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
-        let beside = Path::new(asked).with_file_name(file);
-        let base = if is_toml(asked) && beside.is_file() {
-            beside.display().to_string()
+        let adjacent = Path::new(name_or_path).with_file_name(file);
+        let base = if is_toml(name_or_path) && adjacent.is_file() {
+            adjacent.display().to_string()
         } else {
             like.clone()
         };
-        let cure = self.scenario(&base, &[]).and_then(|base| self.cure(&base));
-        !like.is_empty()
-            && cure.is_ok_and(|cure| cure.is_some_and(|cure| cure.name == scenario.name))
+        let fix = self.scenario(&base, &[]).and_then(|base| self.fix(&base));
+        !like.is_empty() && fix.is_ok_and(|fix| fix.is_some_and(|fix| fix.name == scenario.name))
     }
 
     /// Builds the options for a run with these changes. If `seed` is `None`, uses the plan's seed,
@@ -110,10 +111,10 @@ impl Session {
             .expect("the node was validated when the scenario was loaded");
         for word in &changes.plants {
             let plants = node.plants.iter().map(|p| p.0);
-            known(word, plants, &format!("node `{}` has no injected bug", node.word))?;
+            require_known(word, plants, &format!("node `{}` has no injected bug", node.word))?;
         }
         for word in &changes.mute {
-            known(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
+            require_known(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
         }
         let plan = changes.plan.as_deref().map(|path| self.plan(path, scenario)).transpose()?;
         if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
@@ -158,9 +159,10 @@ impl Session {
         let measured = outcome.measures.iter().map(|m| m.name);
         let registered = self.registry.measures.iter().map(|(name, _)| *name);
         let names: BTreeSet<&str> = measured.chain(registered).collect();
-        let complaint = format!("{}: measure.columns: unknown metric", scenario.name);
+        let message = format!("{}: measure.columns: unknown metric", scenario.name);
         for name in &scenario.columns {
-            known(name, names.iter().copied(), &complaint).map_err(|e| Error::data(e.text))?;
+            require_known(name, names.iter().copied(), &message)
+                .map_err(|e| Error::data(e.text))?;
         }
         Ok(())
     }
@@ -168,21 +170,21 @@ impl Session {
 
 /// Returns a usage error unless `name` is one of `names`. The error starts with `message`, and
 /// suggests alternatives.
-pub fn known<'a>(
-    word: &str,
-    words: impl IntoIterator<Item = &'a str>,
-    complaint: &str,
+pub fn require_known<'a>(
+    name: &str,
+    names: impl IntoIterator<Item = &'a str>,
+    message: &str,
 ) -> Result<(), Error> {
-    let words: Vec<&str> = words.into_iter().collect();
-    if words.contains(&word) {
+    let names: Vec<&str> = names.into_iter().collect();
+    if names.contains(&name) {
         return Ok(());
     }
-    let hint = match nearest(word, words.iter().copied()) {
+    let hint = match nearest(name, names.iter().copied()) {
         Some(near) => format!("; did you mean `{near}`?"),
-        None if words.is_empty() => "; none are defined".to_string(),
-        None => format!("; expected one of: {}", words.join(", ")),
+        None if names.is_empty() => "; none are defined".to_string(),
+        None => format!("; expected one of: {}", names.join(", ")),
     };
-    Err(Error::usage(format!("{complaint} `{word}`{hint}")))
+    Err(Error::usage(format!("{message} `{name}`{hint}")))
 }
 
 #[cfg(test)]
@@ -193,7 +195,8 @@ mod tests {
 
     #[test]
     fn unknown_name_suggests_the_closest_match() {
-        let error = known("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
+        let error =
+            require_known("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
         assert_eq!(error.code, exit::USAGE);
         assert!(error.text.contains("did you mean `vote_before_fsync`?"), "{}", error.text);
     }

@@ -8,4 +8,8 @@ mod strategy;
 mod trial;
 
 pub use search::{Budget, ShrinkResult, Shrinker, Size, Step, size};
-pub use strategy::{Case, Failure, Judge, Seen, shrink, waited};
+pub use strategy::{Case, FailingCase, Failure, Judge, shrink, waited};
+
+// Released names.
+#[doc(hidden)]
+pub use self::FailingCase as Seen;

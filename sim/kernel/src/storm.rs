@@ -69,7 +69,7 @@ pub struct Storm {
 }
 
 /// The defaults for a well-known server, which is recognised by its program name.
-struct Known {
+struct KnownServer {
     name: &'static str,
     speaks: Protocol,
     port: u16,
@@ -78,10 +78,10 @@ struct Known {
 }
 
 const UNPROTECTED: Option<[&str; 2]> = Some(["--protected-mode", "no"]);
-const KNOWN: &[Known] = &[
-    Known { name: "redis-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
-    Known { name: "valkey-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
-    Known { name: "memcached", speaks: Protocol::Memcached, port: 11211, option: None },
+const KNOWN_SERVERS: &[KnownServer] = &[
+    KnownServer { name: "redis-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
+    KnownServer { name: "valkey-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
+    KnownServer { name: "memcached", speaks: Protocol::Memcached, port: 11211, option: None },
 ];
 
 impl Storm {
@@ -117,16 +117,16 @@ impl Storm {
         let path = match path {
             Some(path) => path.to_path_buf(),
             None => {
-                let directory = session.state("storms");
+                let directory = session.state_dir("storms");
                 std::fs::create_dir_all(&directory)
                     .map_err(|error| Error::io(&directory, &error))?;
                 // Outside a project, all storms share one directory. The hash suffix stops a later
                 // storm from overwriting a file that a printed command refers to.
-                let mark = match session.library.root() {
+                let suffix = match session.library.root() {
                     Some(_) => String::new(),
                     None => format!("-{}", &short_hash(text.as_bytes())[..8]),
                 };
-                directory.join(format!("{}{mark}.toml", self.name()))
+                directory.join(format!("{}{suffix}.toml", self.name()))
             }
         };
         write_atomically(&path, &text)?;
@@ -138,8 +138,8 @@ impl Storm {
         self.command[0].rsplit('/').next().unwrap_or(&self.command[0])
     }
 
-    fn known(&self) -> Option<&'static Known> {
-        KNOWN.iter().find(|known| known.name == self.name())
+    fn known_server(&self) -> Option<&'static KnownServer> {
+        KNOWN_SERVERS.iter().find(|known| known.name == self.name())
     }
 
     /// Returns a note for each `{name}` in the commands that looks like a mistyped placeholder.
@@ -175,7 +175,7 @@ impl Storm {
     }
 
     fn cluster(&self) -> String {
-        let option = self.known().and_then(|known| known.option);
+        let option = self.known_server().and_then(|known| known.option);
         let option = option.filter(|[name, _]| !self.command.iter().any(|word| word == name));
         let command = self.command.iter().map(String::as_str).chain(option.into_iter().flatten());
         let line =
@@ -193,7 +193,7 @@ impl Storm {
     }
 
     fn workload(&self) -> Result<String, Error> {
-        let own = match &self.client {
+        let kind_keys = match &self.client {
             Some(client) => {
                 let run = toml_string(client);
                 format!(
@@ -212,7 +212,7 @@ impl Storm {
         let delay = host::unit::show(CLIENT_DELAY);
         // The count is effectively unlimited: clients run until the load phase ends.
         Ok(format!(
-            "[[workload]]\n{own}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
+            "[[workload]]\n{kind_keys}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
         ))
     }
 
@@ -225,10 +225,10 @@ impl Storm {
 
     /// The built-in clients' protocol and port.
     fn protocol(&self) -> Result<(Protocol, u16), Error> {
-        let speaks = self.speaks.or(self.known().map(|known| known.speaks));
-        let typed = self.command.iter().position(|word| word == "--port" || word == "-p");
-        let typed = typed.and_then(|at| self.command.get(at + 1)?.parse().ok());
-        let port = self.port.or(typed).or(self.known().map(|known| known.port));
+        let speaks = self.speaks.or(self.known_server().map(|known| known.speaks));
+        let port_arg = self.command.iter().position(|word| word == "--port" || word == "-p");
+        let port_arg = port_arg.and_then(|at| self.command.get(at + 1)?.parse().ok());
+        let port = self.port.or(port_arg).or(self.known_server().map(|known| known.port));
         match (speaks, port) {
             (Some(speaks), Some(port)) => Ok((speaks, port)),
             (None, _) => Err(Error::usage(format!(

@@ -74,7 +74,7 @@ pub use merge::merge;
 pub use other_build::OtherBuild;
 pub use outcome::{Gap, SweepResult};
 pub use run::{OpenSweep, Sweep, SweepHandle};
-pub use runner::{Isolation, Spent, Workers};
+pub use runner::{Isolation, PeakUsage, Workers};
 pub use spec::RunSpec;
 pub use state::Event;
 pub use tally::{Tally, Tolerance};

@@ -14,7 +14,7 @@ use crate::session::Session;
 
 /// The scenarios of the tour, each with its fix. There is at least one.
 pub struct Tour {
-    storms: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
+    stops: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
 }
 
 /// The result of a tour.
@@ -23,16 +23,16 @@ pub struct TourResult {
     /// The seed of all runs.
     pub seed: u64,
     /// The result of each scenario and its fix, in tour order. There is at least one.
-    pub storms: Vec<StormResult>,
+    pub stops: Vec<TourStop>,
 }
 
 /// The runs of one scenario of the tour and of its fix.
 #[non_exhaustive]
-pub struct StormResult {
+pub struct TourStop {
     /// The run of the scenario that shows a failure.
-    pub storm: TourRun,
+    pub failure: TourRun,
     /// The run of the scenario that fixes the failure, if there is one.
-    pub cure: Option<TourRun>,
+    pub fix: Option<TourRun>,
 }
 
 /// One run of a tour.
@@ -47,25 +47,25 @@ pub struct TourRun {
 impl Tour {
     /// Loads the tour. Fails if no scenario belongs to it.
     pub fn load(session: &Session) -> Result<Tour, Error> {
-        let mut storms = Vec::new();
+        let mut stops = Vec::new();
         for name in session.library.scenario_names() {
-            let storm = session.scenario(&name, &[])?;
-            if storm.shows.as_ref().is_some_and(|shows| shows.tour > 0) {
-                let cure = session.cure(&storm)?;
-                storms.push((storm, cure));
+            let failure = session.scenario(&name, &[])?;
+            if failure.shows.as_ref().is_some_and(|shows| shows.tour > 0) {
+                let fix = session.fix(&failure)?;
+                stops.push((failure, fix));
             }
         }
-        storms.sort_by_key(|(storm, _)| storm.shows.as_ref().map(|shows| shows.tour));
-        if storms.is_empty() {
-            let folder = session.registry.home();
+        stops.sort_by_key(|(failure, _)| failure.shows.as_ref().map(|shows| shows.tour));
+        if stops.is_empty() {
+            let home = session.registry.home();
             let text = format!(
-                "there is no tour: no scenario in {folder}/scenarios has `[shows] tour = 1`; run \
+                "there is no tour: no scenario in {home}/scenarios has `[shows] tour = 1`; run \
                  `{} list` to see the scenarios",
                 session.registry.program()
             );
             return Err(Error::usage(text));
         }
-        Ok(Tour { storms })
+        Ok(Tour { stops })
     }
 
     /// The number of runs.
@@ -74,7 +74,7 @@ impl Tour {
     }
 
     fn scenarios(&self) -> impl Iterator<Item = &Arc<Scenario>> {
-        self.storms.iter().flat_map(|(storm, cure)| std::iter::once(storm).chain(cure))
+        self.stops.iter().flat_map(|(failure, fix)| std::iter::once(failure).chain(fix))
     }
 
     /// Runs the tour. Returns `None` if `stop` prevented a run. Only the first scenario is traced,
@@ -87,13 +87,13 @@ impl Tour {
         stop: Stop<'_>,
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Option<TourResult>, Error> {
-        let mut wanted = Vec::new();
+        let mut runs = Vec::new();
         for scenario in self.scenarios() {
-            let trace = if wanted.is_empty() { first_trace } else { Trace::Off };
-            wanted.push((scenario, Options { trace, ..Options::seed(seed) }));
+            let trace = if runs.is_empty() { first_trace } else { Trace::Off };
+            runs.push((scenario, Options { trace, ..Options::seed(seed) }));
         }
-        let outcomes = parallel::runs(session, &wanted, stop, progress)?;
-        if outcomes.len() < wanted.len() {
+        let outcomes = parallel::run_all(session, &runs, stop, progress)?;
+        if outcomes.len() < runs.len() {
             return Ok(None);
         }
         let mut outcomes = outcomes.into_values();
@@ -101,18 +101,18 @@ impl Tour {
             scenario: scenario.clone(),
             outcome: outcomes.next().expect("one outcome per scenario"),
         };
-        let storms = self.storms.iter().map(|(storm, cure)| StormResult {
-            storm: next(storm),
-            cure: cure.as_ref().map(&mut next),
+        let stops = self.stops.iter().map(|(failure, fix)| TourStop {
+            failure: next(failure),
+            fix: fix.as_ref().map(&mut next),
         });
-        Ok(Some(TourResult { seed, storms: storms.collect() }))
+        Ok(Some(TourResult { seed, stops: stops.collect() }))
     }
 }
 
 impl TourResult {
     /// The first nonzero exit code of the runs, or 0.
     pub fn exit_code(&self) -> i32 {
-        let runs = self.storms.iter().flat_map(|s| std::iter::once(&s.storm).chain(&s.cure));
+        let runs = self.stops.iter().flat_map(|s| std::iter::once(&s.failure).chain(&s.fix));
         runs.map(|run| run.outcome.exit_code()).find(|code| *code != exit::OK).unwrap_or(exit::OK)
     }
 }

@@ -7,6 +7,18 @@ mod compare;
 mod run;
 mod witness;
 
-pub use compare::{Difference, HostParting, Parting, Print, compare, part};
+pub use compare::{
+    Difference, DivergencePoint, HostDivergence, RunFingerprint, compare, find_divergence,
+};
 pub use run::{Divergence, Mismatch, VerifyResult, verify};
 pub use witness::witness;
+
+// Released names.
+#[doc(hidden)]
+pub use self::DivergencePoint as Parting;
+#[doc(hidden)]
+pub use self::HostDivergence as HostParting;
+#[doc(hidden)]
+pub use self::RunFingerprint as Print;
+#[doc(hidden)]
+pub use self::find_divergence as part;

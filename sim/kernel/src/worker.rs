@@ -5,9 +5,9 @@
 //! worker, and `child` is the code that runs in the worker.
 
 pub mod child;
-mod fleet;
+mod pool;
 mod process;
 
-pub use fleet::{Fleet, Heard, News, Tasks};
+pub use pool::{SeedResponse, TaskSource, WorkerMessage, WorkerPool};
 pub(crate) use process::WORKER_NAME;
-pub use process::{Launch, Process};
+pub use process::{LaunchConfig, WorkerProcess};

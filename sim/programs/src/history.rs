@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use host::{Event, Facts, Weight};
+use host::{DigestWriter, Event, Weight};
 use judge::Datum;
 use judge::recorded::{Kind, brief};
 
@@ -165,8 +165,8 @@ impl Event for HistoryEvent {
         }
     }
 
-    fn facts(&self, facts: &mut Facts<'_>) {
-        let note = |facts: &mut Facts<'_>, request: &Request| {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
+        let note = |facts: &mut DigestWriter<'_>, request: &Request| {
             let key = request.key.as_ref().map(Datum::to_string).unwrap_or_default();
             facts.word(&request.process).word(&request.f).word(&key);
             facts.word(&request.input.to_string());

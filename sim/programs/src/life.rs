@@ -25,7 +25,7 @@ use crate::os::{self, Image, Real, Status};
 use crate::process::{Action, Ending, Process, Thread};
 use crate::signals;
 use crate::told;
-use crate::tracee::{Answer, Made, Tracee};
+use crate::tracee::{Made, ResumeAction, Tracee};
 use crate::turns::Doing;
 
 calls! {
@@ -70,7 +70,7 @@ pub async fn start(machine: &Arc<Machine>) -> io::Result<Arc<Process>> {
         let why = io::Error::from_raw_os_error(errno.0);
         return Err(io::Error::new(why.kind(), format!("{}: {why}", program.path)));
     }
-    machine.turns.set(thread.id, Doing::Ready(Answer::Signal(0)));
+    machine.turns.set(thread.id, Doing::Ready(ResumeAction::Signal(0)));
     Ok(process)
 }
 
@@ -196,7 +196,7 @@ async fn begin(call: &Call, args: [u64; 6]) -> Outcome {
     if is(libc::CLONE_CHILD_CLEARTID) {
         thread.clear.store(child_number, Ordering::Relaxed);
     }
-    machine.turns.add(thread, Doing::Ready(Answer::Signal(0)));
+    machine.turns.add(thread, Doing::Ready(ResumeAction::Signal(0)));
     if is(libc::CLONE_VFORK) && !process.has_ended() {
         any(vec![process.released.clone()]).await;
     }

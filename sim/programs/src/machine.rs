@@ -30,7 +30,7 @@ use crate::process::{Process, Thread};
 use crate::segments::Segments;
 use crate::signals::Arrival;
 use crate::told;
-use crate::tracee::Answer;
+use crate::tracee::ResumeAction;
 use crate::turns::{Doing, Turns};
 use crate::{Program, life, page, signals};
 
@@ -267,7 +267,7 @@ impl Machine {
 
     /// One turn of a thread: until its next call, which is answered if that can be done at once. `true`: it
     /// has made none, and others come first.
-    fn turn(self: &Arc<Machine>, thread: &Arc<Thread>, answer: Answer) -> io::Result<bool> {
+    fn turn(self: &Arc<Machine>, thread: &Arc<Thread>, answer: ResumeAction) -> io::Result<bool> {
         drop(self.turns.set(thread.id, Doing::Asks));
         page::show(self, &thread.process);
         let mut status = lock(&thread.tracee).run(answer)?;
@@ -275,10 +275,10 @@ impl Machine {
         // draw.
         while let Status::Signal(signal) = status {
             match signals::arrives(self, thread, signal)? {
-                Arrival::Nothing => status = lock(&thread.tracee).run(Answer::Signal(0))?,
+                Arrival::Nothing => status = lock(&thread.tracee).run(ResumeAction::Signal(0))?,
                 Arrival::GivesWay => {
                     self.turns.gives_way(thread.id);
-                    drop(self.turns.set(thread.id, Doing::Ready(Answer::Signal(0))));
+                    drop(self.turns.set(thread.id, Doing::Ready(ResumeAction::Signal(0))));
                     return Ok(true);
                 }
                 Arrival::Ends => {
@@ -307,7 +307,7 @@ impl Machine {
                 self.turns.poll(thread.id, answering);
             }
             Status::Signal(signal) => {
-                drop(self.turns.set(thread.id, Doing::Ready(Answer::Signal(signal))));
+                drop(self.turns.set(thread.id, Doing::Ready(ResumeAction::Signal(signal))));
             }
             Status::Killed(signal) => life::died(self, thread, signal),
             Status::Exited(code) => life::died(self, thread, code << 8),

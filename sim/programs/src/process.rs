@@ -17,7 +17,7 @@ use crate::folders::Listing;
 use crate::maps::Mapped;
 use crate::os::Real;
 use crate::timers::Ticker;
-use crate::told::Told;
+use crate::told::PendingSigInfo;
 use crate::tracee::Tracee;
 
 /// What a process does about a signal.
@@ -44,7 +44,7 @@ pub struct Process {
     /// Names its memory: a child of `vfork` has its parent's until it becomes another program.
     pub memory: AtomicU32,
     /// What it will be told of signals that were sent to it.
-    pub told: Told,
+    pub told: PendingSigInfo,
     pub table: Mutex<Arc<Table>>,
     pub folder: Mutex<Arc<Listing>>,
     /// Where its program lies.

@@ -18,7 +18,7 @@ use crate::machine::Machine;
 use crate::os;
 use crate::process::{Action, Process, Thread};
 use crate::told::{self, Info};
-use crate::tracee::Answer;
+use crate::tracee::ResumeAction;
 use crate::turns::Doing;
 use crate::watch;
 
@@ -162,9 +162,9 @@ fn post_to(machine: &Arc<Machine>, thread: &Arc<Thread>, signal: i32, info: Info
                 let (number, _) = lock(&thread.tracee).call();
                 let done = thread.progress.load(Relaxed);
                 let answer = match restart && BEGIN_AGAIN.contains(&number) {
-                    _ if done > 0 => Answer::Value(done as i64),
-                    true => Answer::Again,
-                    false => Answer::Value(-i64::from(libc::EINTR)),
+                    _ if done > 0 => ResumeAction::Value(done as i64),
+                    true => ResumeAction::Again,
+                    false => ResumeAction::Value(-i64::from(libc::EINTR)),
                 };
                 drop(machine.turns.set(thread.id, Doing::Ready(answer)));
             }

@@ -23,9 +23,9 @@ pub type Info = Vec<u8>;
 /// The `siginfo_t` of each pending signal, keyed by target tid (0 for any thread) and signal
 /// number.
 #[derive(Default)]
-pub struct Told(Mutex<BTreeMap<(u32, i32), VecDeque<Info>>>);
+pub struct PendingSigInfo(Mutex<BTreeMap<(u32, i32), VecDeque<Info>>>);
 
-impl Told {
+impl PendingSigInfo {
     pub fn put(&self, thread: u32, signal: i32, info: Info) {
         let mut waiting = lock(&self.0);
         let waiting = waiting.entry((thread, signal)).or_default();
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn usual_signals_are_one_and_those_of_real_time_are_many() {
-        let told = Told::default();
+        let told = PendingSigInfo::default();
         for from in [7, 8] {
             told.put(0, libc::SIGUSR1, sent(libc::SIGUSR1, libc::SI_USER, from));
             told.put(5, 40, sent(40, libc::SI_QUEUE, from));

@@ -23,7 +23,7 @@ enum At {
 
 /// How a stopped thread resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ResumeAction {
     /// Return this value from the syscall.
     Value(i64),
     /// Restart the syscall after a signal handler has run.
@@ -65,21 +65,21 @@ impl Tracee {
     }
 
     /// Lets the thread run until it stops again.
-    pub fn run(&mut self, answer: Answer) -> io::Result<Status> {
+    pub fn run(&mut self, answer: ResumeAction) -> io::Result<Status> {
         let signal = match (answer, &mut self.registers) {
-            (Answer::Value(value), Some(registers)) if self.at != At::Elsewhere => {
+            (ResumeAction::Value(value), Some(registers)) if self.at != At::Elsewhere => {
                 // The kernel skips a call of this number and takes our word for its result.
                 (registers.rax, registers.orig_rax) = (value as u64, u64::MAX);
                 os::set_registers(self.real, registers)?;
                 0
             }
-            (Answer::Again, Some(registers)) if self.at != At::Elsewhere => {
+            (ResumeAction::Again, Some(registers)) if self.at != At::Elsewhere => {
                 registers.rax = registers.orig_rax;
                 (registers.rip, registers.orig_rax) = (registers.rip - INSTRUCTION, u64::MAX);
                 os::set_registers(self.real, registers)?;
                 0
             }
-            (Answer::Signal(signal), _) => signal,
+            (ResumeAction::Signal(signal), _) => signal,
             _ => 0,
         };
         self.held.drain(..).for_each(|signal| os::remind(self.real, signal));

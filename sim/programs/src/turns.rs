@@ -13,7 +13,7 @@ use host::Rng;
 use crate::bell::lock;
 use crate::call::Answering;
 use crate::process::Thread;
-use crate::tracee::Answer;
+use crate::tracee::ResumeAction;
 
 /// One in so many calls that are answered at once ends the thread's turn.
 const CHANGE_ONE_IN: u64 = 8;
@@ -21,7 +21,7 @@ const CHANGE_ONE_IN: u64 = 8;
 /// What a thread is about.
 pub enum Doing {
     /// It can go on, with this answer.
-    Ready(Answer),
+    Ready(ResumeAction),
     /// Its call is being answered.
     Asks,
     /// It waits for the outcome of its call.
@@ -110,9 +110,9 @@ impl Turns {
     }
 
     /// Whose turn is next, with what it goes on; `None`: everybody waits.
-    pub fn next(&self) -> Option<(Arc<Thread>, Answer)> {
+    pub fn next(&self) -> Option<(Arc<Thread>, ResumeAction)> {
         let slots = lock(&self.slots);
-        let ready: Vec<(u32, Answer)> = slots
+        let ready: Vec<(u32, ResumeAction)> = slots
             .iter()
             .filter_map(|(id, slot)| match slot.doing {
                 Doing::Ready(answer) => Some((*id, answer)),
@@ -121,7 +121,7 @@ impl Turns {
             .collect();
         let spinning = lock(&self.spinning);
         let others = ready.iter().any(|(id, _)| !spinning.contains(id));
-        let ready: Vec<(u32, Answer)> =
+        let ready: Vec<(u32, ResumeAction)> =
             ready.into_iter().filter(|(id, _)| !others || !spinning.contains(id)).collect();
         let mut last = lock(&self.last);
         let (id, answer) = match ready.as_slice() {
@@ -180,9 +180,9 @@ impl Turns {
             None => return,
         };
         let doing = match answering.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(outcome) => {
-                Doing::Ready(Answer::Value(outcome.unwrap_or_else(|errno| -i64::from(errno.0))))
-            }
+            Poll::Ready(outcome) => Doing::Ready(ResumeAction::Value(
+                outcome.unwrap_or_else(|errno| -i64::from(errno.0)),
+            )),
             Poll::Pending => Doing::Waits(answering),
         };
         // A signal may have decided how the thread goes on.

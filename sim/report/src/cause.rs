@@ -8,32 +8,33 @@ use kernel::changes::Changes;
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
-use crate::run::story;
+use crate::run::timeline;
 use crate::table::{row, table};
 use crate::terminal::Paint;
 use crate::text::instant;
 
 /// The width of a full bar, in characters.
-const BAR: usize = 40;
+const BAR_WIDTH: usize = 40;
 /// The maximum number of events listed for the deciding interval.
-const LINES: usize = 12;
+const EVENTS_MAX: usize = 12;
 
 /// The output of `cause`.
 pub fn text(result: &CauseResult, outcome: &Outcome, changes: &Changes) -> String {
-    let head = format!("{}   seed {}  {}", outcome.scenario, outcome.seed, changes.typed());
-    format!("{}\n\n{}", head.trim_end(), ladder(result, outcome, Paint::stdout()))
+    let head =
+        format!("{}   seed {}  {}", outcome.scenario, outcome.seed, changes.shell_arguments());
+    format!("{}\n\n{}", head.trim_end(), failure_rates(result, outcome, Paint::stdout()))
 }
 
 /// The section that `run --why` appends to a run's report.
 pub fn why(result: Option<&CauseResult>, outcome: &Outcome) -> String {
     match result {
-        Some(result) => format!("\nwhy\n{}", ladder(result, outcome, Paint::stdout())),
+        Some(result) => format!("\nwhy\n{}", failure_rates(result, outcome, Paint::stdout())),
         None => "\nwhy\n  no check was violated\n".to_string(),
     }
 }
 
 /// Renders the failure rate at each branch time, followed by the events in the deciding interval.
-fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
+fn failure_rates(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
     let mut text = format!(
         "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
          from that time on, and counts the branches that fail in the same way:\n\n",
@@ -41,9 +42,9 @@ fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
         instant(result.violated_at)
     );
     let knee = knee(&result.ladder);
-    let mut rows = vec![row(["branch at", "failed", "95% CI", &scale()])];
+    let mut rows = vec![row(["branch at", "failed", "95% CI", &bar_scale()])];
     for (i, rung) in result.ladder.iter().enumerate() {
-        let (share, low, high) = rung.share();
+        let (fraction, low, high) = rung.share();
         let interval = format!("{:.0}..{:.0}%", low * 100.0, high * 100.0);
         let mark = if knee.is_some_and(|(low, _)| low == i) {
             "  <- deciding interval starts"
@@ -51,12 +52,12 @@ fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
             ""
         };
         let fails = format!("{} of {}", rung.failed, rung.runs);
-        rows.push(row([&instant(rung.at), &fails, &interval, &(bar(share, low, high) + mark)]));
+        rows.push(row([&instant(rung.at), &fails, &interval, &(bar(fraction, low, high) + mark)]));
     }
     text.push_str(&table(rows, 4, None));
     match knee.map(|(i, j)| (result.ladder[i].at, result.ladder[j].at)) {
         None => text.push_str(&match result.stopped {
-            Some(stopped) => explain(stopped, "before it found the deciding interval"),
+            Some(stopped) => early_stop_note(stopped, "before it found the deciding interval"),
             None => {
                 "\n  No deciding interval: the failure rate does not rise significantly at any \
                  time.\n"
@@ -67,15 +68,17 @@ fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
             let a = instant(from);
             let b = instant(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
-            text.push_str(&happened(outcome, from, to, paint));
-            text.extend(result.stopped.map(|s| explain(s, "before it had narrowed this interval")));
+            text.push_str(&events_between(outcome, from, to, paint));
+            text.extend(
+                result.stopped.map(|s| early_stop_note(s, "before it had narrowed this interval")),
+            );
         }
     }
     text
 }
 
 /// Explains why the search ended early. `consequence` completes the sentence.
-fn explain(stopped: Stopped, consequence: &str) -> String {
+fn early_stop_note(stopped: Stopped, consequence: &str) -> String {
     match stopped {
         Stopped::Interrupted => format!("\n  The search was interrupted {consequence}.\n"),
         Stopped::OutOfTime(budget) => format!(
@@ -87,44 +90,44 @@ fn explain(stopped: Stopped, consequence: &str) -> String {
     }
 }
 
-fn scale() -> String {
-    format!("0{:>1$}", "100%", BAR + 3)
+fn bar_scale() -> String {
+    format!("0{:>1$}", "100%", BAR_WIDTH + 3)
 }
 
 /// Draws the fraction as a bar of `#`. The confidence interval is `+` inside the bar and `-` beyond
 /// it.
-fn bar(share: f64, low: f64, high: f64) -> String {
-    let place = |x: f64| ((x * BAR as f64).round() as usize).min(BAR);
-    let full = place(share);
-    let low = place(low);
-    let high = place(high);
+fn bar(fraction: f64, low: f64, high: f64) -> String {
+    let column = |x: f64| ((x * BAR_WIDTH as f64).round() as usize).min(BAR_WIDTH);
+    let full = column(fraction);
+    let low = column(low);
+    let high = column(high);
     let cell = |i: usize| match i {
         i if i < full && i >= low => '+',
         i if i < full => '#',
         i if i < high => '-',
         _ => ' ',
     };
-    format!("|{}|", (0..BAR).map(cell).collect::<String>())
+    format!("|{}|", (0..BAR_WIDTH).map(cell).collect::<String>())
 }
 
 /// Renders the last events between `from` and `to`.
-fn happened(outcome: &Outcome, from: u64, to: u64, paint: Paint) -> String {
-    let there: Vec<_> =
+fn events_between(outcome: &Outcome, from: u64, to: u64, paint: Paint) -> String {
+    let events: Vec<_> =
         outcome.trace.iter().filter(|l| l.at >= from && l.at <= to).cloned().collect();
-    if there.is_empty() {
+    if events.is_empty() {
         return "    no events were recorded in this interval\n".to_string();
     }
-    let most = there.len().saturating_sub(LINES);
-    let left = if most > 0 {
-        format!("    ... {}\n", host::human::counted(most, "earlier events"))
+    let omitted = events.len().saturating_sub(EVENTS_MAX);
+    let omitted_note = if omitted > 0 {
+        format!("    ... {}\n", host::human::counted(omitted, "earlier events"))
     } else {
         String::new()
     };
-    left + &story::render_all(&there[most..], paint)
+    omitted_note + &timeline::render_all(&events[omitted..], paint)
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct CauseJson<'a> {
     scenario: &'a str,
     seed: u64,
     check: &'a str,
@@ -146,11 +149,17 @@ struct RungJson {
 /// The result as one line of JSON.
 pub fn json(result: &CauseResult, outcome: &Outcome) -> String {
     let rung = |rung: &Rung| {
-        let (share, low, high) = rung.share();
-        RungJson { at_ns: rung.at, failed: rung.failed, runs: rung.runs, share, ci: [low, high] }
+        let (fraction, low, high) = rung.share();
+        RungJson {
+            at_ns: rung.at,
+            failed: rung.failed,
+            runs: rung.runs,
+            share: fraction,
+            ci: [low, high],
+        }
     };
     let ladder = &result.ladder;
-    kernel::json::line(&Line {
+    kernel::json::line(&CauseJson {
         scenario: &outcome.scenario,
         seed: outcome.seed,
         check: &result.check,
@@ -167,12 +176,12 @@ mod tests {
 
     #[test]
     fn bars_show_fraction_and_interval() {
-        assert_eq!(bar(0.0, 0.0, 0.0), format!("|{}|", " ".repeat(BAR)));
-        assert_eq!(bar(1.0, 1.0, 1.0), format!("|{}|", "#".repeat(BAR)));
+        assert_eq!(bar(0.0, 0.0, 0.0), format!("|{}|", " ".repeat(BAR_WIDTH)));
+        assert_eq!(bar(1.0, 1.0, 1.0), format!("|{}|", "#".repeat(BAR_WIDTH)));
         assert_eq!(
             bar(0.5, 0.25, 0.75),
             format!("|{}{}{}{}|", "#".repeat(10), "+".repeat(10), "-".repeat(10), " ".repeat(10))
         );
-        assert_eq!(scale().len(), BAR + 4);
+        assert_eq!(bar_scale().len(), BAR_WIDTH + 4);
     }
 }

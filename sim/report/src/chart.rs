@@ -2,4 +2,4 @@
 
 pub mod axis;
 pub mod heat;
-pub mod plane;
+pub mod scatter;

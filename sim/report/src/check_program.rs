@@ -31,14 +31,14 @@ pub fn text(path: &Path, report: &Report) -> String {
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct ProgramJson<'a> {
     program: String,
     functions: usize,
-    gaps: Vec<Gap<'a>>,
+    gaps: Vec<UnsupportedSyscall<'a>>,
 }
 
 #[derive(Serialize)]
-struct Gap<'a> {
+struct UnsupportedSyscall<'a> {
     call: &'a str,
     by: Option<&'a str>,
     file: &'a Path,
@@ -46,12 +46,12 @@ struct Gap<'a> {
 
 /// The findings about the program at `path`, as one line of JSON.
 pub fn json(path: &Path, report: &Report) -> String {
-    let gaps = report.gaps.iter().map(|gap| Gap {
+    let gaps = report.gaps.iter().map(|gap| UnsupportedSyscall {
         call: gap.call,
         by: gap.by.as_deref(),
         file: &gap.file,
     });
-    kernel::json::line(&Line {
+    kernel::json::line(&ProgramJson {
         program: path.display().to_string(),
         functions: report.functions,
         gaps: gaps.collect(),

@@ -4,7 +4,7 @@
 use kernel::diff::DiffResult;
 use kernel::digest::Entry;
 use kernel::trace_file::TraceLine;
-use kernel::verify::{HostParting, Parting};
+use kernel::verify::{DivergencePoint, HostDivergence};
 use serde::Serialize;
 
 use crate::table::{row, table};
@@ -15,20 +15,23 @@ pub fn text([a, b]: [&str; 2], result: &DiffResult) -> String {
     let [total_a, total_b] = result.totals.map(grouped);
     match &result.parting {
         None => format!("A  {a}\nB  {b}\n  identical: all {total_a} entries match\n"),
-        Some(parting) => {
-            format!("A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}", divergence(parting))
+        Some(divergence_point) => {
+            format!(
+                "A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}",
+                divergence(divergence_point)
+            )
         }
     }
 }
 
 /// Renders the point at which two runs diverge.
-pub(crate) fn divergence(parting: &Parting) -> String {
-    let [a, b] = &parting.first;
+pub(crate) fn divergence(divergence_point: &DivergencePoint) -> String {
+    let [a, b] = &divergence_point.first;
     let number = a.as_ref().or(b.as_ref()).map_or(0, |e| e.number);
     let at = [a, b].into_iter().flatten().map(|e| e.at).min().unwrap_or(0);
     let mut text =
-        format!("  the runs diverge at entry {}, at {} s\n", grouped(number), exactly(at));
-    let line = |mark: &str, e: &Entry| row([mark, &exactly(e.at), &e.host, &e.text]);
+        format!("  the runs diverge at entry {}, at {} s\n", grouped(number), instant_ns(at));
+    let line = |mark: &str, e: &Entry| row([mark, &instant_ns(e.at), &e.host, &e.text]);
     let mut rows = Vec::new();
     for (mark, entry) in ["A", "B"].iter().zip([a, b]) {
         rows.push(match entry {
@@ -37,7 +40,7 @@ pub(crate) fn divergence(parting: &Parting) -> String {
         });
     }
     text.push_str(&table(rows, 4, None));
-    for host in &parting.hosts {
+    for host in &divergence_point.hosts {
         let mut rows: Vec<Vec<String>> = host.common.iter().map(|e| line(" ", e)).collect();
         for (mark, side) in ["A", "B"].iter().zip(&host.apart) {
             rows.extend(side.iter().map(|e| line(mark, e)));
@@ -49,12 +52,12 @@ pub(crate) fn divergence(parting: &Parting) -> String {
 
 /// Formats a time in seconds with nanosecond precision, because runs may differ by less than a
 /// microsecond.
-fn exactly(ns: u64) -> String {
+fn instant_ns(ns: u64) -> String {
     format!("{} {:03}", instant(ns), ns % 1_000)
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct DiffJson<'a> {
     a: &'a str,
     b: &'a str,
     same: bool,
@@ -70,20 +73,26 @@ struct Host<'a> {
     b: Vec<TraceLine>,
 }
 
-fn host(parting: &HostParting) -> Host<'_> {
+fn host(divergence_point: &HostDivergence) -> Host<'_> {
     let lines = |entries: &[Entry]| entries.iter().map(TraceLine::of).collect();
-    let [a, b] = &parting.apart;
-    Host { host: &parting.host, common: lines(&parting.common), a: lines(a), b: lines(b) }
+    let [a, b] = &divergence_point.apart;
+    Host {
+        host: &divergence_point.host,
+        common: lines(&divergence_point.common),
+        a: lines(a),
+        b: lines(b),
+    }
 }
 
 /// The result as one line of JSON. `a` and `b` name the two runs.
 pub fn json([a, b]: [&str; 2], result: &DiffResult) -> String {
-    let parting = result.parting.as_ref();
-    kernel::json::line(&Line {
+    let divergence_point = result.parting.as_ref();
+    kernel::json::line(&DiffJson {
         a,
         b,
-        same: parting.is_none(),
-        first: parting.map(|p| p.first.each_ref().map(|entry| entry.as_ref().map(TraceLine::of))),
-        hosts: parting.map(|p| p.hosts.iter().map(host).collect()),
+        same: divergence_point.is_none(),
+        first: divergence_point
+            .map(|p| p.first.each_ref().map(|entry| entry.as_ref().map(TraceLine::of))),
+        hosts: divergence_point.map(|p| p.hosts.iter().map(host).collect()),
     })
 }

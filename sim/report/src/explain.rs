@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use host::settings::{Field, longer, nearest};
+use host::settings::{Field, containing, nearest};
 use host::text::is_toml;
 use kernel::claims::accept::Verdict;
 use kernel::claims::{Provenance, Role};
@@ -20,12 +20,12 @@ use kernel::session::Session;
 use kernel::study::Study;
 use kernel::study::column::Per;
 
-use crate::glossary::{KINDS, Meaning};
-use crate::table::{row, short, table, wrapped};
+use crate::glossary::{CATEGORIES, Definition};
+use crate::table::{row, table, truncated, wrapped};
 use crate::terminal::Paint;
 
 /// The maximum number of suggestions for an unknown name.
-const NEAREST_MAX: usize = 5;
+const SUGGESTIONS_MAX: usize = 5;
 
 /// The keywords that a fault's `on` accepts (see `Selector`), with their descriptions.
 static SELECTORS: [(&str, &str); 7] = [
@@ -44,7 +44,7 @@ static SELECTORS: [(&str, &str); 7] = [
 ];
 
 /// The labels of the claims in published reports, by category.
-static CLAIM_WORDS: [(&str, &[Meaning]); 3] = [
+static CLAIM_LABELS: [(&str, &[Definition]); 3] = [
     ("role of a claim", &Role::WORDS),
     ("verdict of a claim", &Verdict::WORDS),
     ("provenance of a published value", &Provenance::WORDS),
@@ -58,27 +58,27 @@ struct Entry {
     about: String,
     fields: Vec<Field>,
     /// Extra text, printed after the parameters.
-    more: String,
+    footer: String,
 }
 
 /// Renders every meaning of the name `query`. If the name is unknown, returns an error with
 /// suggestions.
-pub fn text(session: &Session, asked: &str) -> Result<String, Error> {
+pub fn text(session: &Session, query: &str) -> Result<String, Error> {
     // Also accept the `table.key` form that `show` and error messages print.
-    let typed = match asked.rsplit_once('.') {
-        Some((table, key)) if !table.ends_with('.') && !is_toml(asked) => key,
-        _ => asked,
+    let unqualified = match query.rsplit_once('.') {
+        Some((table, key)) if !table.ends_with('.') && !is_toml(query) => key,
+        _ => query,
     };
-    let lower = typed.to_lowercase();
-    let printed_large = !is_toml(typed) && !typed.chars().any(char::is_lowercase);
-    let word = if printed_large { lower.as_str() } else { typed };
+    let lower = unqualified.to_lowercase();
+    let is_upper_case = !is_toml(unqualified) && !unqualified.chars().any(char::is_lowercase);
+    let word = if is_upper_case { lower.as_str() } else { unqualified };
     let names = session.library.scenario_names();
     let paint = Paint::stdout();
-    let all = [entries(session.registry), others(session.registry)].concat();
-    let mut told: Vec<String> =
-        all.iter().filter(|entry| entry.word == word).map(|entry| entry.told(paint)).collect();
-    told.extend(settings(session.registry, word, paint));
-    let mut text = told.join("\n");
+    let all = [registry_entries(session.registry), other_entries(session.registry)].concat();
+    let mut rendered: Vec<String> =
+        all.iter().filter(|entry| entry.word == word).map(|entry| entry.render(paint)).collect();
+    rendered.extend(settings(session.registry, word, paint));
+    let mut text = rendered.join("\n");
     if names.iter().any(|n| n == word) || is_toml(word) {
         text.push_str(&scenario(&*session.scenario(word, &[])?, paint));
     }
@@ -92,25 +92,25 @@ pub fn text(session: &Session, asked: &str) -> Result<String, Error> {
     }
     if text.is_empty() {
         let mut all: Vec<&str> = all.iter().map(|entry| entry.word).collect();
-        let keys = owners(session.registry).into_iter().flat_map(|owner| owner.1);
+        let keys = setting_owners(session.registry).into_iter().flat_map(|owner| owner.1);
         all.extend(keys.map(|key| key.name));
         all.extend(names.iter().chain(&studies).chain(&profiles).map(String::as_str));
-        return Err(Error::usage(format!("unknown name `{word}`; {}", meant(word, all))));
+        return Err(Error::usage(format!("unknown name `{word}`; {}", suggestions(word, all))));
     }
     Ok(text)
 }
 
 /// Returns a hint for an unknown name, with the most similar known names first.
-fn meant(word: &str, mut words: Vec<&str>) -> String {
+fn suggestions(word: &str, mut words: Vec<&str>) -> String {
     let mut near = Vec::new();
     while let Some(next) = nearest(word, words.iter().copied())
-        && near.len() < NEAREST_MAX
+        && near.len() < SUGGESTIONS_MAX
     {
         words.retain(|w| *w != next);
         near.push(format!("`{next}`"));
     }
-    let longer = longer(word, words).into_iter().map(|w| format!("`{w}`"));
-    near.extend(longer.take(NEAREST_MAX.saturating_sub(near.len())));
+    let longer = containing(word, words).into_iter().map(|w| format!("`{w}`"));
+    near.extend(longer.take(SUGGESTIONS_MAX.saturating_sub(near.len())));
     match near.as_slice() {
         [] => "run `list` to see the available names".to_string(),
         [one] => format!("did you mean {one}?"),
@@ -120,19 +120,19 @@ fn meant(word: &str, mut words: Vec<&str>) -> String {
 
 /// Returns everything that has settings (nodes, workloads, faults and scenario tables), as labels
 /// with their settings.
-fn owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
+fn setting_owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
     let nodes = registry.nodes.iter().map(|w| (w.word, &w.fields));
     let nodes = nodes.map(|(word, fields)| (format!("`{word}`"), fields.clone()));
-    let loads = registry.workloads.iter().map(|w| (w.word, &w.fields));
-    let loads = loads.map(|(word, fields)| (format!("workload `{word}`"), fields.clone()));
+    let workloads = registry.workloads.iter().map(|w| (w.word, &w.fields));
+    let workloads = workloads.map(|(word, fields)| (format!("workload `{word}`"), fields.clone()));
     let faults = registry.faults.iter().map(|w| (w.word, &w.fields));
     let faults = faults.map(|(word, fields)| (format!("fault `{word}`"), fields.clone()));
-    let tables = tables().into_iter().map(|(name, keys)| (place(name), keys));
-    nodes.chain(loads).chain(faults).chain(tables).collect()
+    let tables = tables().into_iter().map(|(name, keys)| (table_label(name), keys));
+    nodes.chain(workloads).chain(faults).chain(tables).collect()
 }
 
 /// Returns the label of a scenario table, for use after "a setting of".
-fn place(table: &str) -> String {
+fn table_label(table: &str) -> String {
     match table {
         "" => "every scenario".to_string(),
         "fault" => "every fault".to_string(),
@@ -145,44 +145,44 @@ fn place(table: &str) -> String {
 /// Renders each setting named `word`. Owners with identical descriptions of it share one entry.
 fn settings(registry: &Registry, word: &str, paint: Paint) -> Vec<String> {
     let mut found: Vec<(Field, Vec<String>)> = Vec::new();
-    for (owner, fields) in owners(registry) {
+    for (owner, fields) in setting_owners(registry) {
         for field in fields.into_iter().filter(|f| f.name == word) {
-            match found.iter_mut().find(|(known, _)| alike(known, &field)) {
-                Some((_, of)) => of.push(owner.clone()),
+            match found.iter_mut().find(|(known, _)| same_description(known, &field)) {
+                Some((_, labels)) => labels.push(owner.clone()),
                 None => found.push((field, vec![owner.clone()])),
             }
         }
     }
-    let entry = |(field, of): &(Field, Vec<String>)| {
-        let head = format!("{}   a setting of {}\n", paint.bold(word), of.join(", "));
+    let entry = |(field, labels): &(Field, Vec<String>)| {
+        let head = format!("{}   a setting of {}\n", paint.bold(word), labels.join(", "));
         format!("{head}{}", parameters(std::slice::from_ref(field)))
     };
     found.iter().map(entry).collect()
 }
 
-fn alike(a: &Field, b: &Field) -> bool {
+fn same_description(a: &Field, b: &Field) -> bool {
     let key = |f: &Field| (f.about, f.kind, f.default, f.allowed);
     key(a) == key(b)
 }
 
 /// Returns the entries for nodes, injected bugs, workloads, faults, checks and metrics.
-fn entries(registry: &'static Registry) -> Vec<Entry> {
+fn registry_entries(registry: &'static Registry) -> Vec<Entry> {
     let mut all = Vec::new();
     for node in &registry.nodes {
         let fields = node.fields.clone();
-        let more = promised(node);
-        all.push(Entry { fields, more, ..plain("node", node.word, node.about) });
+        let more = bugs_and_default_checks(node);
+        all.push(Entry { fields, footer: more, ..simple_entry("node", node.word, node.about) });
         all.extend(node.plants.iter().map(|(plant, about)| {
             let about = format!(
                 "{about}. A deliberate defect in node `{}`; enable it with --plant.",
                 node.word
             );
-            plain("injected bug", plant, &about)
+            simple_entry("injected bug", plant, &about)
         }));
     }
-    for load in &registry.workloads {
-        let fields = load.fields.clone();
-        all.push(Entry { fields, ..plain("workload", load.word, load.about) });
+    for workload in &registry.workloads {
+        let fields = workload.fields.clone();
+        all.push(Entry { fields, ..simple_entry("workload", workload.word, workload.about) });
     }
     for fault in &registry.faults {
         let common = tables()
@@ -193,25 +193,25 @@ fn entries(registry: &'static Registry) -> Vec<Entry> {
         let common: Vec<Field> = common.into_iter().filter(|f| f.name != "kind").collect();
         let more = format!("\n  settings of every fault\n{}", parameters(&common));
         let fields = fault.fields.clone();
-        all.push(Entry { fields, more, ..plain("fault", fault.word, fault.about) });
+        all.push(Entry { fields, footer: more, ..simple_entry("fault", fault.word, fault.about) });
     }
     for check in &registry.checks {
         let kind = format!("check, {}", check.claim.word());
         // A check that requires an argument fails without one, and its error includes an example.
         let why = (check.make)(None).err();
         let more = why.map_or(String::new(), |why| format!("\n  argument: {why}\n"));
-        all.push(Entry { more, ..plain(&kind, check.word, check.about) });
+        all.push(Entry { footer: more, ..simple_entry(&kind, check.word, check.about) });
     }
     all.extend(registry.measures.iter().map(|(name, meaning)| {
-        let use_of = "List it under [measure] columns to print it first, or compare it with a value under \
+        let usage = "List it under [measure] columns to print it first, or compare it with a value under \
              [shows] symptoms.";
-        plain("metric", name, &format!("{meaning} {use_of}"))
+        simple_entry("metric", name, &format!("{meaning} {usage}"))
     }));
     all
 }
 
 /// Creates an entry that has only a description.
-fn plain(kind: &str, word: &'static str, about: &str) -> Entry {
+fn simple_entry(kind: &str, word: &'static str, about: &str) -> Entry {
     let kind = kind.to_string();
     let about = about.to_string();
     Entry { kind, word, about, ..Entry::default() }
@@ -219,16 +219,16 @@ fn plain(kind: &str, word: &'static str, about: &str) -> Entry {
 
 /// Returns the entries for events, kinds of CPU work, selectors, glossary terms and scenario
 /// tables.
-fn others(registry: &'static Registry) -> Vec<Entry> {
+fn other_entries(registry: &'static Registry) -> Vec<Entry> {
     let mut all = Vec::new();
-    for (who, words) in events(registry) {
-        let who = who.join(", ");
+    for (emitters, words) in events(registry) {
+        let emitters = emitters.join(", ");
         all.extend(words.into_iter().map(|word| {
             let about = format!(
-                "An event emitted by {who}. To trigger a fault on it, write when = \
+                "An event emitted by {emitters}. To trigger a fault on it, write when = \
                  {{ event = \"{word}\", nth = 1, after = \"1ms\" }}."
             );
-            plain("event", word, &about)
+            simple_entry("event", word, &about)
         }));
     }
     all.extend(registry.calibrations.iter().map(|work| {
@@ -237,34 +237,34 @@ fn others(registry: &'static Registry) -> Vec<Entry> {
         let about = format!(
             "{about} A profile sets its cost under [cost.{kind}]; `calibrate` measures it."
         );
-        plain("kind of work", kind, &about)
+        simple_entry("kind of work", kind, &about)
     }));
     all.extend(SELECTORS.iter().map(|(word, about)| {
-        plain("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
+        simple_entry("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
     }));
-    for (kind, words) in CLAIM_WORDS.iter().chain(KINDS) {
-        all.extend(words.iter().map(|(word, about)| plain(kind, word, about)));
+    for (kind, words) in CLAIM_LABELS.iter().chain(CATEGORIES) {
+        all.extend(words.iter().map(|(word, about)| simple_entry(kind, word, about)));
     }
     for (name, fields) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
         all.push(Entry {
             fields,
-            ..plain("scenario table", name, "The table accepts these keys.")
+            ..simple_entry("scenario table", name, "The table accepts these keys.")
         });
     }
     all
 }
 
 /// Renders a node's injected bugs and default checks.
-fn promised(node: &registry::Word<Boot>) -> String {
+fn bugs_and_default_checks(node: &registry::Definition<Boot>) -> String {
     let mut text = String::new();
     if !node.plants.is_empty() {
         let rows = node.plants.iter().map(|(p, about)| row([p, about])).collect();
         text.push_str(&format!("\n  injected bugs (--plant)\n{}", table(rows, 4, None)));
     }
     if !node.promises.is_empty() {
-        let promises = wrapped(&node.promises.join(", "), 4, 100);
+        let checks = wrapped(&node.promises.join(", "), 4, 100);
         let when = "if a scenario lists no `always` or `eventually` checks";
-        text.push_str(&format!("\n  default checks, {when}\n{promises}"));
+        text.push_str(&format!("\n  default checks, {when}\n{checks}"));
     }
     text
 }
@@ -276,21 +276,21 @@ pub(crate) fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec
     let mut seen = BTreeSet::new();
     for word in registry.event_words().into_iter().filter(|word| seen.insert(*word)) {
         let nodes = registry.nodes.iter().filter(|n| n.events.concat().contains(&word));
-        let mut who: Vec<&str> = nodes.map(|n| n.word).collect();
-        if who.is_empty() {
-            who.push(if ClientEvent::WORDS.contains(&word) { "clients" } else { "simulator" });
+        let mut emitters: Vec<&str> = nodes.map(|n| n.word).collect();
+        if emitters.is_empty() {
+            emitters.push(if ClientEvent::WORDS.contains(&word) { "clients" } else { "simulator" });
         }
-        match groups.iter_mut().find(|(known, _)| *known == who) {
+        match groups.iter_mut().find(|(known, _)| *known == emitters) {
             Some((_, words)) => words.push(word),
-            None => groups.push((who, vec![word])),
+            None => groups.push((emitters, vec![word])),
         }
     }
     groups
 }
 
 impl Entry {
-    fn told(&self, paint: Paint) -> String {
-        let Entry { kind, word, about, fields, more } = self;
+    fn render(&self, paint: Paint) -> String {
+        let Entry { kind, word, about, fields, footer: more } = self;
         let mut text = format!("{}   {kind}\n{}", paint.bold(word), wrapped(about, 2, 100));
         if !fields.is_empty() {
             text.push_str(&format!("\n{}", parameters(fields)));
@@ -308,8 +308,8 @@ fn parameters(fields: &[Field]) -> String {
         rows.push(row([
             f.name,
             f.kind,
-            &short(default, 24),
-            &short(&allowed, 24),
+            &truncated(default, 24),
+            &truncated(&allowed, 24),
             about.trim_end(),
         ]));
     }
@@ -413,8 +413,8 @@ mod tests {
     #[test]
     fn unknown_name_suggests_the_nearest_first() {
         let words = vec!["leases", "crash", "lease_reads", "converged"];
-        assert_eq!(meant("lease", words.clone()), "did you mean `leases` or `lease_reads`?");
-        assert_eq!(meant("zzzzqq", words), "run `list` to see the available names");
+        assert_eq!(suggestions("lease", words.clone()), "did you mean `leases` or `lease_reads`?");
+        assert_eq!(suggestions("zzzzqq", words), "run `list` to see the available names");
     }
 
     #[test]

@@ -5,19 +5,19 @@
 //! Metrics and checks are described where they are declared.
 
 /// A term and its definition.
-pub(crate) type Meaning = (&'static str, &'static str);
+pub(crate) type Definition = (&'static str, &'static str);
 
 /// The whole glossary, as category names with their terms.
-pub(crate) const KINDS: &[(&str, &[Meaning])] = &[
+pub(crate) const CATEGORIES: &[(&str, &[Definition])] = &[
     ("verdict of a run", VERDICTS),
     ("failure class", CLASSES),
     ("reason why a fault had no effect", REASONS),
-    ("status of a saved plan", PLANS),
+    ("status of a saved plan", PLAN_STATUSES),
     ("heading or column", HEADINGS),
     ("term", TERMS),
 ];
 
-const TERMS: &[Meaning] = &[
+const TERMS: &[Definition] = &[
     (
         "blackout",
         "The final fault of a run: all hosts lose power at the same time, and clients then read \
@@ -39,7 +39,7 @@ const TERMS: &[Meaning] = &[
     ),
 ];
 
-const VERDICTS: &[Meaning] = &[
+const VERDICTS: &[Definition] = &[
     ("pass", "All checks held, and at least `min_acks` operations were acknowledged."),
     (
         "fail",
@@ -66,7 +66,7 @@ const VERDICTS: &[Meaning] = &[
     ),
 ];
 
-const CLASSES: &[Meaning] = &[
+const CLASSES: &[Definition] = &[
     ("safety", "An invariant (an `always` check) was violated."),
     (
         "liveness",
@@ -86,7 +86,7 @@ const CLASSES: &[Meaning] = &[
     ("died", "The worker process died while running the seed, on both attempts."),
 ];
 
-const REASONS: &[Meaning] = &[
+const REASONS: &[Definition] = &[
     ("late", "The load phase or the run ended before the fault was due."),
     ("no_event", "The event that triggers the fault did not occur, or did not occur often enough."),
     (
@@ -103,7 +103,7 @@ const REASONS: &[Meaning] = &[
     ("unmet", "The fault fired, but there was no activity for it to affect."),
 ];
 
-const PLANS: &[Meaning] = &[
+const PLAN_STATUSES: &[Definition] = &[
     ("fails", "The plan still fails in the same way: the bug is not fixed. This fails the sweep."),
     (
         "fails_otherwise",
@@ -132,7 +132,7 @@ const PLANS: &[Meaning] = &[
 ];
 
 #[rustfmt::skip]
-const HEADINGS: &[Meaning] = &[
+const HEADINGS: &[Definition] = &[
     // Runs.
     ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
     ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
@@ -221,7 +221,7 @@ const HEADINGS: &[Meaning] = &[
 pub const fn head(word: &'static str) -> &'static str {
     let mut i = 0;
     while i < HEADINGS.len() {
-        if same(HEADINGS[i].0.as_bytes(), word.as_bytes()) {
+        if bytes_eq(HEADINGS[i].0.as_bytes(), word.as_bytes()) {
             return word;
         }
         i += 1;
@@ -241,7 +241,7 @@ pub const fn heads<const N: usize>(words: [&'static str; N]) -> [&'static str; N
     words
 }
 
-const fn same(a: &[u8], b: &[u8]) -> bool {
+const fn bytes_eq(a: &[u8], b: &[u8]) -> bool {
     let mut i = 0;
     while i < a.len() && i < b.len() && a[i] == b[i] {
         i += 1;
@@ -254,16 +254,17 @@ mod tests {
     use kernel::outcome::{Class, Verdict, Why};
 
     use super::*;
-    use kernel::kept::Status;
+    use kernel::saved_plans::Status;
 
     #[test]
     fn verdicts_classes_and_reasons_are_explained() {
-        let told = |kind: &[Meaning], words: &mut dyn Iterator<Item = &'static str>| {
-            assert!(kind.iter().map(|word| word.0).eq(words));
-        };
-        told(VERDICTS, &mut Verdict::ALL.iter().map(|one| one.word()));
-        told(CLASSES, &mut Class::ALL.iter().map(|one| one.word()));
-        told(REASONS, &mut Why::ALL.iter().map(|one| one.word()));
-        told(PLANS, &mut Status::ALL.iter().map(|one| one.word()));
+        let assert_terms =
+            |definitions: &[Definition], words: &mut dyn Iterator<Item = &'static str>| {
+                assert!(definitions.iter().map(|word| word.0).eq(words));
+            };
+        assert_terms(VERDICTS, &mut Verdict::ALL.iter().map(|one| one.word()));
+        assert_terms(CLASSES, &mut Class::ALL.iter().map(|one| one.word()));
+        assert_terms(REASONS, &mut Why::ALL.iter().map(|one| one.word()));
+        assert_terms(PLAN_STATUSES, &mut Status::ALL.iter().map(|one| one.word()));
     }
 }

@@ -1,7 +1,7 @@
 //! The output of `judge`: a line of JSON per history, or a table followed by the operations around each
 //! violation.
 
-mod account;
+mod details;
 mod json;
 mod table;
 

@@ -7,11 +7,11 @@
 
 mod chart;
 mod markup;
-mod sheet;
+mod page;
 
-pub(crate) use chart::charted;
-pub use chart::{heat, plane};
+pub(crate) use chart::with_chart_assets;
+pub use chart::{heat_map, scatter_plot};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{command, number, table, text};
-pub use sheet::Tone;
-pub(crate) use sheet::{Sheet, embedded};
+pub use page::Tone;
+pub(crate) use page::{HtmlPage, embedded_json};

@@ -15,43 +15,43 @@ use kernel::error::Error;
 use kernel::parallel::locked;
 
 /// How long running seeds get to finish after a signal.
-const PATIENCE: Duration = Duration::from_millis(1_400);
+const GRACE_PERIOD: Duration = Duration::from_millis(1_400);
 /// How long the fallback may run before the process exits anyway, for example because its output is
 /// blocked.
-const FAREWELL: Duration = Duration::from_millis(400);
+const FALLBACK_TIMEOUT: Duration = Duration::from_millis(400);
 
-type LastWords = Box<dyn FnOnce() + Send>;
+type Fallback = Box<dyn FnOnce() + Send>;
 
 /// A shared stop flag that signals set, and the fallback that prints the final output.
 #[derive(Clone, Default)]
 pub struct Interrupt {
     stop: Arc<AtomicBool>,
-    claimed: Arc<AtomicBool>,
-    words: Arc<Mutex<Option<LastWords>>>,
+    output_claimed: Arc<AtomicBool>,
+    fallback: Arc<Mutex<Option<Fallback>>>,
 }
 
 impl Interrupt {
     /// Installs the signal handler for the rest of the process.
     pub fn listen() -> Result<Interrupt, Error> {
         let interrupt = Interrupt::default();
-        let mine = interrupt.clone();
+        let handler_copy = interrupt.clone();
         let failure = |e: ctrlc::Error| {
             Error::new(exit::IO, format!("cannot install the signal handler: {e}"))
         };
-        ctrlc::set_handler(move || mine.act()).map_err(failure)?;
+        ctrlc::set_handler(move || handler_copy.on_signal()).map_err(failure)?;
         Ok(interrupt)
     }
 
-    fn act(&self) {
+    fn on_signal(&self) {
         self.stop.store(true, Ordering::SeqCst);
-        thread::sleep(PATIENCE);
-        let words = locked(&self.words).take();
-        if self.claim()
-            && let Some(words) = words
+        thread::sleep(GRACE_PERIOD);
+        let fallback = locked(&self.fallback).take();
+        if self.claim_output()
+            && let Some(fallback) = fallback
         {
-            thread::spawn(words);
+            thread::spawn(fallback);
         }
-        thread::sleep(FAREWELL);
+        thread::sleep(FALLBACK_TIMEOUT);
         std::process::exit(exit::INTERRUPTED);
     }
 
@@ -67,13 +67,13 @@ impl Interrupt {
 
     /// Sets the function that prints the final output if the caller does not finish within the
     /// grace period. The function must exit the process.
-    pub fn last_words(&self, words: impl FnOnce() + Send + 'static) {
-        *locked(&self.words) = Some(Box::new(words));
+    pub fn set_fallback(&self, fallback: impl FnOnce() + Send + 'static) {
+        *locked(&self.fallback) = Some(Box::new(fallback));
     }
 
     /// Sets a fallback that only prints `text` to stderr, for use before there are any results.
-    pub fn farewell(&self, text: &'static str) {
-        self.last_words(move || {
+    pub fn set_fallback_message(&self, text: &'static str) {
+        self.set_fallback(move || {
             err(text);
             std::process::exit(exit::INTERRUPTED);
         });
@@ -82,18 +82,18 @@ impl Interrupt {
     /// Returns whether the stop flag is set, and if so claims the final output. If the fallback has
     /// already claimed it, blocks until the fallback exits the process. The caller must hold no
     /// locks, because the fallback may need them.
-    pub fn came(&self) -> bool {
-        let came = self.stop.load(Ordering::SeqCst);
-        if came && !self.claim() {
+    pub fn claim_if_stopped(&self) -> bool {
+        let is_stopped = self.stop.load(Ordering::SeqCst);
+        if is_stopped && !self.claim_output() {
             loop {
                 thread::park();
             }
         }
-        came
+        is_stopped
     }
 
     /// Claims the right to print the final output. Returns true only for the first caller.
-    pub fn claim(&self) -> bool {
-        !self.claimed.swap(true, Ordering::SeqCst)
+    pub fn claim_output(&self) -> bool {
+        !self.output_claimed.swap(true, Ordering::SeqCst)
     }
 }

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use host::unit::{parse_duration, parse_size};
 
-use crate::chart::plane::Plane;
+use crate::chart::scatter::ScatterPlot;
 use crate::html;
-use crate::html::{Html, Sheet, Tone};
+use crate::html::{Html, HtmlPage, Tone};
 use crate::table::{table, wrapped};
 use crate::terminal::{Paint, err};
 use kernel::error::Error;
@@ -30,19 +30,19 @@ pub enum Part {
     /// column.
     Table(Vec<Vec<String>>, usize),
     /// Commands or configuration for the user to copy.
-    Typed(String),
+    Code(String),
     /// A scatter plot.
-    Plane(Plane),
+    Scatter(ScatterPlot),
     /// Content that appears only in HTML.
-    Drawn(Html),
+    HtmlOnly(Html),
     /// A legend of marks, which appears only in the terminal.
     Legend(String),
 }
 
 impl Part {
     /// Converts this part to one that appears only in HTML.
-    pub fn on_pages(self) -> Part {
-        Part::Drawn(drawn(&self))
+    pub fn html_only(self) -> Part {
+        Part::HtmlOnly(to_html(&self))
     }
 }
 
@@ -51,19 +51,24 @@ pub struct Layout {
     title: String,
     /// A short verdict, shown beside the title.
     pub verdict: Option<(Tone, String)>,
-    leads: Vec<String>,
+    intro_lines: Vec<String>,
     sections: Vec<(&'static str, Vec<Part>)>,
 }
 
 impl Layout {
     /// Creates an empty report with a title.
     pub fn new(title: &str) -> Layout {
-        Layout { title: title.to_string(), verdict: None, leads: Vec::new(), sections: Vec::new() }
+        Layout {
+            title: title.to_string(),
+            verdict: None,
+            intro_lines: Vec::new(),
+            sections: Vec::new(),
+        }
     }
 
     /// Appends an introductory line below the title.
-    pub fn lead(&mut self, line: &str) {
-        self.leads.push(line.to_string());
+    pub fn intro(&mut self, line: &str) {
+        self.intro_lines.push(line.to_string());
     }
 
     /// Appends a section, unless `parts` is empty.
@@ -82,20 +87,20 @@ impl Layout {
             Some((_, word)) => format!("   {}\n", paint.warn(word)),
             None => "\n".to_string(),
         };
-        text.extend(self.leads.iter().map(|line| wrapped(line, 2, WIDTH)));
+        text.extend(self.intro_lines.iter().map(|line| wrapped(line, 2, WIDTH)));
         for (heading, parts) in &self.sections {
-            if parts.iter().all(|part| matches!(part, Part::Drawn(_))) {
+            if parts.iter().all(|part| matches!(part, Part::HtmlOnly(_))) {
                 continue;
             }
             text += &format!("\n  {}\n", paint.bold(heading));
             text.extend(parts.iter().map(|part| match part {
-                Part::Text(said) | Part::Legend(said) => wrapped(said, 4, WIDTH),
-                Part::Table(rows, figures) => table(rows.clone(), 4, Some(*figures)),
-                Part::Typed(lines) => lines.lines().map(|line| format!("      {line}\n")).collect(),
-                Part::Plane(plane) => {
+                Part::Text(paragraph) | Part::Legend(paragraph) => wrapped(paragraph, 4, WIDTH),
+                Part::Table(rows, first_numeric) => table(rows.clone(), 4, Some(*first_numeric)),
+                Part::Code(lines) => lines.lines().map(|line| format!("      {line}\n")).collect(),
+                Part::Scatter(plane) => {
                     plane.text().lines().map(|line| format!("  {line}\n")).collect()
                 }
-                Part::Drawn(_) => String::new(),
+                Part::HtmlOnly(_) => String::new(),
             }));
         }
         text
@@ -103,43 +108,43 @@ impl Layout {
 
     /// Writes the report to `path` as HTML.
     pub fn write(&self, path: &Path) -> Result<(), Error> {
-        let mut sheet = html::charted(Sheet::new(&self.title));
+        let mut page = html::with_chart_assets(HtmlPage::new(&self.title));
         if let Some((tone, word)) = &self.verdict {
-            sheet = sheet.badge(*tone, word);
+            page = page.badge(*tone, word);
         }
-        for line in &self.leads {
-            sheet = sheet.lead(Html::element("span", "soft", [html::text(line)]));
+        for line in &self.intro_lines {
+            page = page.intro(Html::element("span", "soft", [html::text(line)]));
         }
         for (heading, parts) in &self.sections {
-            sheet = sheet.section(heading, parts.iter().map(drawn).collect());
+            page = page.section(heading, parts.iter().map(to_html).collect());
         }
-        write_atomically(path, &sheet.render())?;
+        write_atomically(path, &page.render())?;
         err(&format!("report written to {}\n", path.display()));
         Ok(())
     }
 }
 
-fn drawn(part: &Part) -> Html {
+fn to_html(part: &Part) -> Html {
     match part {
-        Part::Text(said) => Html::element("p", "", [html::text(said)]),
+        Part::Text(paragraph) => Html::element("p", "", [html::text(paragraph)]),
         Part::Table(rows, _) => {
-            let cell = |text: &String| match sorts_as(text) {
+            let cell = |text: &String| match sort_key(text) {
                 Some(number) => html::number(number, text),
                 None if text == MISSED => Html::element("b", "bad", [html::text(text)]),
                 None => html::text(text),
             };
             html::table(&rows[0], rows[1..].iter().map(|row| row.iter().map(cell).collect()))
         }
-        Part::Typed(lines) => html::command(lines),
-        Part::Plane(plane) => html::plane(plane),
-        Part::Drawn(html) => html.clone(),
+        Part::Code(lines) => html::command(lines),
+        Part::Scatter(plane) => html::scatter_plot(plane),
+        Part::HtmlOnly(html) => html.clone(),
         Part::Legend(_) => Html::default(),
     }
 }
 
 /// Returns the sort key of a cell: its leading number, duration or size. `1s..2s` thus sorts after
 /// `300ms..600ms`.
-fn sorts_as(cell: &str) -> Option<f64> {
+fn sort_key(cell: &str) -> Option<f64> {
     let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
     let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
     let size = || parse_size(first).ok().map(|size| size.0 as f64);
@@ -153,7 +158,8 @@ mod tests {
     #[test]
     fn cells_sort_by_value() {
         let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "~3", "inf"];
-        let meant = [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
-        assert_eq!(cells.map(sorts_as), meant);
+        let expected =
+            [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
+        assert_eq!(cells.map(sort_key), expected);
     }
 }

@@ -7,7 +7,7 @@ use kernel::session::Session;
 use serde::Serialize;
 
 use crate::explain::events;
-use crate::table::{short, table, wrapped};
+use crate::table::{table, truncated, wrapped};
 use crate::terminal::Paint;
 
 /// A heading, and names with their descriptions.
@@ -15,33 +15,33 @@ type Section = (&'static str, Vec<(String, String)>);
 
 fn sections(session: &Session) -> [Section; 9] {
     let library = &session.library;
-    let words = session.registry;
+    let registry = session.registry;
     let titled = |names: Vec<String>, title: &dyn Fn(&str) -> Option<String>| {
         let title = |name: &str| title(name).unwrap_or_else(|| "(unreadable)".to_string());
         names.into_iter().map(|name| (name.clone(), title(&name))).collect()
     };
-    let own = |all: &mut dyn Iterator<Item = (&str, &str)>| {
+    let to_owned = |all: &mut dyn Iterator<Item = (&str, &str)>| {
         all.map(|(word, about)| (word.to_string(), about.to_string())).collect()
     };
     // Several nodes may have the same injected bug.
     let mut seen = BTreeSet::new();
-    let plants = words.nodes.iter().flat_map(|n| n.plants).copied();
+    let plants = registry.nodes.iter().flat_map(|n| n.plants).copied();
     let mut plants = plants.filter(|(word, _)| seen.insert(*word));
     [
         ("scenarios", titled(library.scenario_names(), &|name| library.title(name))),
         ("studies", titled(library.study_names(), &|name| library.study_title(name))),
         ("reports", titled(library.document_names(), &|name| library.document_title(name))),
-        ("nodes", own(&mut words.nodes.iter().map(|w| (w.word, w.about)))),
-        ("workloads", own(&mut words.workloads.iter().map(|w| (w.word, w.about)))),
-        ("faults", own(&mut words.faults.iter().map(|w| (w.word, w.about)))),
-        ("checks", own(&mut words.checks.iter().map(|w| (w.word, w.about)))),
-        ("injected bugs (--plant)", own(&mut plants)),
-        ("metrics", own(&mut words.measures.iter().copied())),
+        ("nodes", to_owned(&mut registry.nodes.iter().map(|w| (w.word, w.about)))),
+        ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),
+        ("faults", to_owned(&mut registry.faults.iter().map(|w| (w.word, w.about)))),
+        ("checks", to_owned(&mut registry.checks.iter().map(|w| (w.word, w.about)))),
+        ("injected bugs (--plant)", to_owned(&mut plants)),
+        ("metrics", to_owned(&mut registry.measures.iter().copied())),
     ]
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct ListJson<'a> {
     scenarios: Vec<Titled<'a>>,
     studies: Vec<Titled<'a>>,
     reports: Vec<Titled<'a>>,
@@ -78,13 +78,13 @@ pub fn json(session: &Session) -> String {
         &sections(session);
     let documents =
         reports.1.iter().map(|(name, title)| Titled { name: registry.report(name).1, title });
-    let mut by_recorder: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (recorders, words) in events(registry) {
-        for recorder in recorders {
-            by_recorder.entry(recorder).or_default().extend(&words);
+    let mut by_emitter: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (emitters, words) in events(registry) {
+        for emitter in emitters {
+            by_emitter.entry(emitter).or_default().extend(&words);
         }
     }
-    kernel::json::line(&Line {
+    kernel::json::line(&ListJson {
         scenarios: titled(scenarios),
         studies: titled(studies),
         reports: titled(reports),
@@ -95,15 +95,16 @@ pub fn json(session: &Session) -> String {
         checks: names(checks),
         plants: names(plants),
         measures: names(measures),
-        events: by_recorder,
+        events: by_emitter,
     })
 }
 
 /// The list as text.
 pub fn text(session: &Session) -> String {
-    let words = session.registry;
+    let registry = session.registry;
     let paint = Paint::stdout();
-    let takes = |word: &str| words.check(word).is_some_and(|check| (check.make)(None).is_err());
+    let needs_argument =
+        |word: &str| registry.check(word).is_some_and(|check| (check.make)(None).is_err());
     let mut text = String::new();
     for (heading, entries) in &sections(session) {
         text.push_str(&format!("{}\n", paint.bold(heading)));
@@ -112,15 +113,19 @@ pub fn text(session: &Session) -> String {
             continue;
         }
         let rows = entries.iter().map(|(word, about)| {
-            let more = if *heading == "checks" && takes(word) { "(..)" } else { "" };
-            vec![format!("{word}{more}"), short(about, 68)]
+            let more = if *heading == "checks" && needs_argument(word) { "(..)" } else { "" };
+            vec![format!("{word}{more}"), truncated(about, 68)]
         });
         text.push_str(&format!("{}\n", table(rows.collect(), 2, None)));
     }
     text.push_str(&format!("{}\n", paint.bold("events that can trigger a fault")));
-    for (who, words) in events(words) {
-        text.push_str(&format!("  {}\n{}", who.join(", "), wrapped(&words.join(", "), 4, 100)));
+    for (emitters, registry) in events(registry) {
+        text.push_str(&format!(
+            "  {}\n{}",
+            emitters.join(", "),
+            wrapped(&registry.join(", "), 4, 100)
+        ));
     }
-    text.push_str(&format!("\nRun `{} explain NAME` for details.\n", words.program()));
+    text.push_str(&format!("\nRun `{} explain NAME` for details.\n", registry.program()));
     text
 }

@@ -22,12 +22,12 @@ pub fn start(filter: &str) -> Result<(), Error> {
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .event_format(Virtual)
+        .event_format(VirtualTimeFormat)
         .init();
     Ok(())
 }
 
-struct Virtual;
+struct VirtualTimeFormat;
 
 #[derive(Default)]
 struct Fields {
@@ -61,7 +61,7 @@ impl Visit for Fields {
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Virtual
+impl<S, N> FormatEvent<S, N> for VirtualTimeFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,

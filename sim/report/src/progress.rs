@@ -11,24 +11,24 @@ use crate::terminal::{err, err_raw};
 use crate::text::{grouped, seconds};
 
 /// Whether a progress line is currently on the terminal.
-static DRAWN: AtomicBool = AtomicBool::new(false);
+static IS_VISIBLE: AtomicBool = AtomicBool::new(false);
 
 /// Work that finishes within this time shows no progress.
-const QUIET: Duration = Duration::from_secs(1);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// The interval between progress updates after the initial delay.
-const BEAT: Duration = Duration::from_millis(200);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `work`. If it takes longer than a second, another thread calls `update` periodically until
 /// it finishes.
-pub fn meanwhile<T>(mut tell: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+pub fn with_periodic_updates<T>(mut update: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
-        let (_working, over) = channel::<()>();
+        let (_working, finished) = channel::<()>();
         // If the thread cannot be spawned, the work runs without progress updates.
         let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
-            let mut wait = QUIET;
-            while over.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
-                tell();
-                wait = BEAT;
+            let mut wait = INITIAL_DELAY;
+            while finished.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
+                update();
+                wait = UPDATE_INTERVAL;
             }
         });
         work()
@@ -41,10 +41,10 @@ pub struct Progress {
     /// The plural name of the counted items, such as "seeds".
     noun: &'static str,
     total: u64,
-    begun: Instant,
-    last: Instant,
-    pause: Duration,
-    terminal: bool,
+    started: Instant,
+    last_drawn: Instant,
+    min_interval: Duration,
+    is_terminal: bool,
 }
 
 impl Progress {
@@ -55,7 +55,15 @@ impl Progress {
         let pause = Duration::from_millis(if terminal { 100 } else { 5_000 });
         let name = name.to_string();
         let noun = "seeds";
-        Progress { name, noun, total, begun: now, last: now, pause, terminal }
+        Progress {
+            name,
+            noun,
+            total,
+            started: now,
+            last_drawn: now,
+            min_interval: pause,
+            is_terminal: terminal,
+        }
     }
 
     /// Creates a progress line for `total` runs of a study.
@@ -68,7 +76,8 @@ impl Progress {
     pub fn of(name: &str, total: u64, noun: &'static str) -> Progress {
         let mut progress = Progress::new(name, total);
         progress.noun = noun;
-        progress.pause = if progress.terminal { Duration::ZERO } else { Duration::from_secs(30) };
+        progress.min_interval =
+            if progress.is_terminal { Duration::ZERO } else { Duration::from_secs(30) };
         progress
     }
 
@@ -85,33 +94,33 @@ impl Progress {
 
     /// Reports that `done` items have finished, of which `failed` have failed.
     pub fn tick(&mut self, done: u64, failed: u64) {
-        self.draw(|p| line(&p.name, done, (p.total, p.noun), failed, p.begun.elapsed()));
+        self.draw(|p| line(&p.name, done, (p.total, p.noun), failed, p.started.elapsed()));
     }
 
     /// Reports the virtual time that a run has reached. The total must be the latest virtual time
     /// at which the load can end.
-    pub fn reached(&mut self, at_ns: u64) {
-        self.draw(|p| line_of_run(&p.name, at_ns, p.total, p.begun.elapsed()));
+    pub fn tick_virtual_time(&mut self, at_ns: u64) {
+        self.draw(|p| run_line(&p.name, at_ns, p.total, p.started.elapsed()));
     }
 
     /// Reports the elapsed wall-clock time. The total must be the expected number of seconds; it is
     /// omitted once exceeded.
-    pub fn waits(&mut self) {
-        self.draw(|p| match p.begun.elapsed().as_secs() {
-            spent if spent > p.total => format!("{}  {spent} s elapsed", p.name),
-            spent => format!("{}  {spent} of {} s", p.name, p.total),
+    pub fn tick_elapsed(&mut self) {
+        self.draw(|p| match p.started.elapsed().as_secs() {
+            elapsed if elapsed > p.total => format!("{}  {elapsed} s elapsed", p.name),
+            elapsed => format!("{}  {elapsed} of {} s", p.name, p.total),
         });
     }
 
     fn draw(&mut self, line: impl FnOnce(&Progress) -> String) {
-        if self.last.elapsed() < self.pause {
+        if self.last_drawn.elapsed() < self.min_interval {
             return;
         }
-        self.last = Instant::now();
+        self.last_drawn = Instant::now();
         let line = line(self);
-        if self.terminal {
+        if self.is_terminal {
             err_raw(&format!("\r\x1b[2K{line}"));
-            DRAWN.store(true, Ordering::SeqCst);
+            IS_VISIBLE.store(true, Ordering::SeqCst);
         } else {
             err_raw(&format!("{line}\n"));
         }
@@ -125,7 +134,7 @@ impl Progress {
 
 /// Removes the progress line from the terminal, if there is one.
 pub fn clear() {
-    if DRAWN.swap(false, Ordering::SeqCst) {
+    if IS_VISIBLE.swap(false, Ordering::SeqCst) {
         err_raw("\r\x1b[2K");
     }
 }
@@ -136,8 +145,14 @@ pub fn note(text: &str) {
     err(text);
 }
 
-fn line(name: &str, done: u64, (total, noun): (u64, &str), failed: u64, spent: Duration) -> String {
-    let rate = done as f64 / spent.as_secs_f64().max(1e-3);
+fn line(
+    name: &str,
+    done: u64,
+    (total, noun): (u64, &str),
+    failed: u64,
+    elapsed: Duration,
+) -> String {
+    let rate = done as f64 / elapsed.as_secs_f64().max(1e-3);
     let left = (total - done.min(total)) as f64 / rate.max(1e-9);
     let left = if done == 0 { "?".to_string() } else { format!("{left:.0} s") };
     format!(
@@ -147,15 +162,15 @@ fn line(name: &str, done: u64, (total, noun): (u64, &str), failed: u64, spent: D
     )
 }
 
-fn line_of_run(name: &str, at_ns: u64, end_ns: u64, spent: Duration) -> String {
+fn run_line(name: &str, at_ns: u64, end_ns: u64, elapsed: Duration) -> String {
     let at = seconds(at_ns);
-    let spent_s = spent.as_secs();
+    let elapsed_s = elapsed.as_secs();
     if at_ns >= end_ns {
         return format!(
-            "{name}  virtual time {at}, settling and running checks  {spent_s} s elapsed"
+            "{name}  virtual time {at}, settling and running checks  {elapsed_s} s elapsed"
         );
     }
-    format!("{name}  virtual time {at}, load ends by {}  {spent_s} s elapsed", seconds(end_ns))
+    format!("{name}  virtual time {at}, load ends by {}  {elapsed_s} s elapsed", seconds(end_ns))
 }
 
 #[cfg(test)]
@@ -164,7 +179,7 @@ mod tests {
 
     #[test]
     fn run_line_shows_virtual_time_and_phase() {
-        let at = |ns| line_of_run("swarm", ns, 9_000_000_000, Duration::from_secs(7));
+        let at = |ns| run_line("swarm", ns, 9_000_000_000, Duration::from_secs(7));
         assert_eq!(
             at(1_500_000_000),
             "swarm  virtual time 1.500 s, load ends by 9.000 s  7 s elapsed"
@@ -177,8 +192,14 @@ mod tests {
 
     #[test]
     fn long_work_gets_repeated_updates() {
-        let (tell, told) = channel();
-        assert_eq!(meanwhile(move || tell.send(()).unwrap(), || told.iter().take(2).count()), 2);
+        let (sender, updates) = channel();
+        assert_eq!(
+            with_periodic_updates(
+                move || sender.send(()).unwrap(),
+                || updates.iter().take(2).count()
+            ),
+            2
+        );
     }
 
     #[test]

@@ -6,9 +6,9 @@ use kernel::plan::{Drawn, Plan};
 use kernel::scenario::Scenario;
 use kernel::study::Study;
 
-use crate::table::{row, short, table, wrapped};
+use crate::table::{row, table, truncated, wrapped};
 use crate::terminal::Paint;
-use crate::text::legible;
+use crate::text::humanise_units;
 
 /// Renders every effective value and its origin. With a seed, also renders the configuration and
 /// the plan that the seed samples; the plan's selectors and triggers are not yet resolved.
@@ -21,7 +21,7 @@ pub fn scenario(scenario: &Scenario, seed: Option<u64>) -> String {
         let lines = if e.key.starts_with("check.") {
             wrapped(&e.value, 0, 60)
         } else {
-            short(&e.value, 60)
+            truncated(&e.value, 60)
         };
         let (first, rest) = lines.trim_end().split_once('\n').unwrap_or((lines.trim_end(), ""));
         rows.push(row([&e.key, first, &e.origin]));
@@ -29,7 +29,7 @@ pub fn scenario(scenario: &Scenario, seed: Option<u64>) -> String {
     }
     text.push_str(&table(rows, 2, None));
     if let Some(seed) = seed {
-        text.push_str(&drawn(scenario, seed));
+        text.push_str(&sampled_for_seed(scenario, seed));
     }
     text
 }
@@ -51,7 +51,7 @@ pub fn study(study: &Study) -> String {
     text
 }
 
-fn drawn(scenario: &Scenario, seed: u64) -> String {
+fn sampled_for_seed(scenario: &Scenario, seed: u64) -> String {
     let draws = Draws::new(seed);
     let mut text = format!("\nsampled for seed {seed}\n");
     let config = scenario.drawn_config(&draws);
@@ -64,18 +64,18 @@ fn drawn(scenario: &Scenario, seed: u64) -> String {
     if plan.drawn.is_empty() {
         text.push_str("  no faults\n");
     } else {
-        text.push_str(&table(plan.drawn.iter().map(line).collect(), 2, None));
+        text.push_str(&table(plan.drawn.iter().map(planned_fault_cells).collect(), 2, None));
     }
     text
 }
 
 /// Returns the table cells of a planned fault: kind, hosts, trigger, duration and parameters.
-fn line(drawn: &Drawn) -> Vec<String> {
-    let lasts = match drawn.lasts {
+fn planned_fault_cells(fault: &Drawn) -> Vec<String> {
+    let lasts = match fault.lasts {
         0 => "until healed".to_string(),
         ns => format!("for {} ms", host::unit::millis(ns)),
     };
     let params: Vec<String> =
-        drawn.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
-    row([&drawn.kind, &drawn.on.show(), &drawn.when.show(), &lasts, &params.join(", ")])
+        fault.params.iter().map(|(k, v)| format!("{k} {}", humanise_units(v))).collect();
+    row([&fault.kind, &fault.on.show(), &fault.when.show(), &lasts, &params.join(", ")])
 }

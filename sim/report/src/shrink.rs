@@ -7,19 +7,19 @@ use std::time::Duration;
 use host::text::quoted;
 use kernel::error::Error;
 use kernel::outcome::{Class, Outcome};
-use kernel::plan::{Fired, Sky, When};
+use kernel::plan::{Fired, LatencyMode, When};
 use kernel::replay::SavedPlan;
 use kernel::shrink::{ShrinkResult, Size};
 use serde::Serialize;
 
-use crate::run::page::{capitals, fired};
+use crate::run::text::{fault_cells, verdict_label};
 use crate::table::{table, wrapped};
 use crate::text::{grouped, seconds};
 
 /// The error for a seed that does not fail.
 pub fn no_failure(outcome: &Outcome) -> Error {
     let seed = outcome.seed;
-    let verdict = capitals(outcome.verdict);
+    let verdict = verdict_label(outcome.verdict);
     let scenario = &outcome.scenario;
     Error::usage(format!(
         "nothing to shrink: seed {seed} of {scenario} does not fail (verdict {verdict})"
@@ -51,7 +51,7 @@ fn row(step: &str, size: Size, runs: u64, elapsed: Duration) -> String {
 
 /// The command that replays the saved plan. `scenario` is the name or path that the user gave.
 pub fn replay_command(program: &str, scenario: &str, saved: &SavedPlan) -> String {
-    format!("{program} run {}{}", quoted(scenario), saved.changes.typed())
+    format!("{program} run {}{}", quoted(scenario), saved.changes.shell_arguments())
 }
 
 /// The smallest plan, its client operations, and the `command` that replays it.
@@ -65,11 +65,11 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     let (faults, ops) = result.best.size();
     let faults = count(faults, "fault");
     let ops = count(ops, "operation");
-    let sky = match plan.sky {
-        Sky::Calm => ", without latency jitter",
-        Sky::Drawn => "",
+    let jitter = match plan.sky {
+        LatencyMode::Calm => ", without latency jitter",
+        LatencyMode::Drawn => "",
     };
-    text.push_str(&format!("  smallest   {faults}, {ops}{sky}\n"));
+    text.push_str(&format!("  smallest   {faults}, {ops}{jitter}\n"));
     let boot = host::unit::nanos(result.scenario.head.boot);
     let rows: Vec<Vec<String>> = plan.exact.iter().map(|line| cells(line, boot)).collect();
     if !rows.is_empty() {
@@ -87,12 +87,12 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
 }
 
 /// Returns the table cells of one fault of the plan.
-fn cells(line: &Fired, boot: u64) -> Vec<String> {
-    let mut cells = fired(line);
-    if line.trigger.is_empty() {
-        cells[3] = When::At(line.at.saturating_sub(boot)).show();
+fn cells(fault: &Fired, boot: u64) -> Vec<String> {
+    let mut cells = fault_cells(fault);
+    if fault.trigger.is_empty() {
+        cells[3] = When::At(fault.at.saturating_sub(boot)).show();
     }
-    if let Some(when) = &line.when {
+    if let Some(when) = &fault.when {
         cells[0] = String::new();
         cells[3] = when.show();
     }
@@ -100,7 +100,7 @@ fn cells(line: &Fired, boot: u64) -> Vec<String> {
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct ShrinkJson<'a> {
     scenario: &'a str,
     seed: u64,
     check: &'a str,
@@ -153,7 +153,7 @@ pub fn json(result: &ShrinkResult, saved: &SavedPlan, command: &str, elapsed: Du
         ops: step.size.ops,
         runs: step.runs,
     });
-    kernel::json::line(&Line {
+    kernel::json::line(&ShrinkJson {
         scenario: &result.scenario.name,
         seed: result.seed,
         check: &result.failure.check,

@@ -2,14 +2,14 @@
 //! they wait for, durable and dirty bytes per file, connections and memory. It then lists the
 //! latest value of each field in the events that the node emitted.
 
-use kernel::world::{HostSight, Sight};
+use kernel::world::{HostSnapshot, Snapshot};
 use serde::Serialize;
 
 use crate::table::{row, table};
 use crate::text::{grouped, instant};
 
 /// The state as text.
-pub fn text(scenario: &str, seed: u64, sight: &Sight) -> String {
+pub fn text(scenario: &str, seed: u64, sight: &Snapshot) -> String {
     let mut text = format!(
         "{scenario}   seed {seed}   at {} s, in phase {}\n",
         instant(sight.at),
@@ -19,14 +19,16 @@ pub fn text(scenario: &str, seed: u64, sight: &Sight) -> String {
         text.push_str(&render_host(host));
     }
     if !sight.links.is_empty() {
-        let rows =
-            sight.links.iter().map(|(from, to, wrong)| row([&format!("{from} -> {to}"), wrong]));
+        let rows = sight
+            .links
+            .iter()
+            .map(|(from, to, problem)| row([&format!("{from} -> {to}"), problem]));
         text.push_str(&format!("\nlinks\n{}", table(rows.collect(), 4, None)));
     }
     text
 }
 
-fn render_host(host: &HostSight) -> String {
+fn render_host(host: &HostSnapshot) -> String {
     let off = host.clock.1;
     let sign = if off < 0 { "-" } else { "+" };
     let mut text = format!(
@@ -59,16 +61,16 @@ fn render_host(host: &HostSight) -> String {
     }));
     part("connections", connections, Some(1));
     part("memory", memory(host), Some(1));
-    let said = fields(host)
+    let latest = fields(host)
         .into_iter()
         .map(|f| row([&f.source, &f.name, &f.value, &instant(f.at), &f.event]));
-    part("latest event fields (source, field, value, time, event)", said.collect(), None);
+    part("latest event fields (source, field, value, time, event)", latest.collect(), None);
     text
 }
 
 /// Returns the rows of a host's memory table: the node's reservations, and the totals of its
 /// process. Client hosts have no reservations.
-fn memory(host: &HostSight) -> Vec<Vec<String>> {
+fn memory(host: &HostSnapshot) -> Vec<Vec<String>> {
     let (live, garbage, max) = host.memory;
     let mut rows = vec![row(["", "bytes", "reservations"])];
     let claims = host.claims.iter();
@@ -93,17 +95,17 @@ struct EventField {
 
 /// Returns the latest value of each field, across all events of a source. An event without fields
 /// is listed under its own name.
-fn fields(host: &HostSight) -> Vec<EventField> {
+fn fields(host: &HostSnapshot) -> Vec<EventField> {
     let mut out: Vec<EventField> = Vec::new();
     let mut by_time: Vec<_> = host.said.iter().collect();
     by_time.sort_by_key(|(source, word, at, _)| (source.clone(), *at, word.clone()));
     for (source, word, at, text) in by_time {
-        for (name, value) in split(text, word) {
-            let said =
+        for (name, value) in parse_fields(text, word) {
+            let field =
                 EventField { source: source.clone(), name, value, at: *at, event: word.clone() };
-            match out.iter_mut().find(|s| s.source == said.source && s.name == said.name) {
-                Some(known) => *known = said,
-                None => out.push(said),
+            match out.iter_mut().find(|s| s.source == field.source && s.name == field.name) {
+                Some(known) => *known = field,
+                None => out.push(field),
             }
         }
     }
@@ -112,7 +114,7 @@ fn fields(host: &HostSight) -> Vec<EventField> {
 }
 
 /// Parses an event's `Debug` output, such as `Name { a: 1, b: [2, 3] }`, into (field, value) pairs.
-fn split(text: &str, word: &str) -> Vec<(String, String)> {
+fn parse_fields(text: &str, word: &str) -> Vec<(String, String)> {
     let inner = text.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
     let Some(inner) = inner else { return vec![(word.to_string(), "seen".to_string())] };
     let mut out = Vec::new();
@@ -141,7 +143,7 @@ fn split(text: &str, word: &str) -> Vec<(String, String)> {
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct StateJson<'a> {
     scenario: &'a str,
     seed: u64,
     at_ns: u64,
@@ -193,11 +195,11 @@ struct Memory<'a> {
     live_bytes: u64,
     garbage_bytes: u64,
     held_max_bytes: u64,
-    claims: Vec<Claim<'a>>,
+    claims: Vec<MemoryClaim<'a>>,
 }
 
 #[derive(Serialize)]
-struct Claim<'a> {
+struct MemoryClaim<'a> {
     what: &'a str,
     bytes: u64,
     count: u64,
@@ -211,8 +213,8 @@ struct Link<'a> {
 }
 
 /// The state as one line of JSON.
-pub fn json(scenario: &str, seed: u64, sight: &Sight) -> String {
-    kernel::json::line(&Line {
+pub fn json(scenario: &str, seed: u64, sight: &Snapshot) -> String {
+    kernel::json::line(&StateJson {
         scenario,
         seed,
         at_ns: sight.at,
@@ -222,7 +224,7 @@ pub fn json(scenario: &str, seed: u64, sight: &Sight) -> String {
     })
 }
 
-fn host_json(host: &HostSight) -> Host<'_> {
+fn host_json(host: &HostSnapshot) -> Host<'_> {
     let tasks = host.tasks.iter().map(|(thread, task, waits_for, count)| Task {
         thread,
         task,
@@ -241,8 +243,11 @@ fn host_json(host: &HostSight) -> Host<'_> {
         bytes_out: *bytes,
         frames_waiting: *frames,
     });
-    let claims =
-        host.claims.iter().map(|(what, bytes, count)| Claim { what, bytes: *bytes, count: *count });
+    let claims = host.claims.iter().map(|(what, bytes, count)| MemoryClaim {
+        what,
+        bytes: *bytes,
+        count: *count,
+    });
     let (live_bytes, garbage_bytes, held_max_bytes) = host.memory;
     Host {
         host: &host.name,
@@ -264,9 +269,9 @@ mod tests {
 
     #[test]
     fn event_fields_are_parsed() {
-        let pairs = split("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
+        let pairs = parse_fields("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
         let text: Vec<String> = pairs.iter().map(|(n, v)| format!("{n}={v}")).collect();
         assert_eq!(text, ["term=2", "voters=[1, 2]", "text=\"a, b\""]);
-        assert_eq!(split("StopAsked", "stop_asked"), [("stop_asked".into(), "seen".into())]);
+        assert_eq!(parse_fields("StopAsked", "stop_asked"), [("stop_asked".into(), "seen".into())]);
     }
 }

@@ -7,8 +7,8 @@ mod github;
 mod html;
 mod json;
 mod junit;
-mod kept;
 mod markdown;
+mod saved_plans;
 mod suite;
 mod summary;
 

@@ -23,7 +23,7 @@ pub fn table(rows: Vec<Vec<String>>, indent: usize, right: Option<usize>) -> Str
 }
 
 /// Inserts one text from `below` after each line of `table`. An empty text inserts nothing.
-pub fn explained(table: &str, below: impl IntoIterator<Item = String>) -> String {
+pub fn with_row_notes(table: &str, below: impl IntoIterator<Item = String>) -> String {
     let below = below.into_iter().chain(std::iter::repeat(String::new()));
     table.lines().zip(below).map(|(line, text)| format!("{line}\n{text}")).collect()
 }
@@ -35,12 +35,12 @@ pub fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
 
 /// Collapses whitespace, and truncates the text to `max_chars` characters, ending in `..` if it was
 /// longer.
-pub fn short(text: &str, most: usize) -> String {
+pub fn truncated(text: &str, max_chars: usize) -> String {
     let flat = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    if flat.chars().count() <= most {
+    if flat.chars().count() <= max_chars {
         return flat;
     }
-    let head: String = flat.chars().take(most.saturating_sub(2)).collect();
+    let head: String = flat.chars().take(max_chars.saturating_sub(2)).collect();
     format!("{}..", head.trim_end())
 }
 
@@ -75,12 +75,12 @@ mod tests {
         let text = table(vec![row(["a", "1"]), row(["bbb", "22"])], 2, Some(1));
         assert_eq!(text, "  a     1\n  bbb  22\n");
         let below = ["", "    why\n"].map(str::to_string);
-        assert_eq!(explained(&text, below), "  a     1\n  bbb  22\n    why\n");
+        assert_eq!(with_row_notes(&text, below), "  a     1\n  bbb  22\n    why\n");
     }
 
     #[test]
     fn long_text_is_wrapped_or_truncated() {
         assert_eq!(wrapped("one two three", 1, 9), " one two\n three\n");
-        assert_eq!(short("a  long\n text", 8), "a long..");
+        assert_eq!(truncated("a  long\n text", 8), "a long..");
     }
 }

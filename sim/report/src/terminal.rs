@@ -13,8 +13,9 @@ use kernel::outcome::exit;
 /// Writes results to stdout.
 pub fn out(text: &str) {
     let mut stdout = io::stdout().lock();
-    let written =
-        stdout.write_all(inert(text, Paint::stdout()).as_bytes()).and_then(|()| stdout.flush());
+    let written = stdout
+        .write_all(escape_controls(text, Paint::stdout()).as_bytes())
+        .and_then(|()| stdout.flush());
     match written {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(exit::OK),
@@ -28,7 +29,7 @@ pub fn out(text: &str) {
 /// Writes errors and progress to stderr. Write errors are ignored, because there is nowhere to
 /// report them.
 pub fn err(text: &str) {
-    err_raw(&inert(text, Paint::Off));
+    err_raw(&escape_controls(text, Paint::Off));
 }
 
 /// Writes to stderr without escaping, for the program's own terminal controls and workflow
@@ -45,7 +46,7 @@ const COLOURS: [&str; 6] = ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[3
 /// escapes such as `\u001b`, except for newlines, tabs and the colours of [`Paint`]. So does the
 /// first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
 /// anywhere. Inside a JSON string, these escapes decode to the original text.
-fn inert(text: &str, paint: Paint) -> Cow<'_, str> {
+fn escape_controls(text: &str, paint: Paint) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;
     let mut is_line_start = true;
@@ -79,8 +80,8 @@ pub enum Paint {
 impl Paint {
     /// Returns `On` if stdout is a terminal and `NO_COLOR` is unset or empty.
     pub fn stdout() -> Paint {
-        let refused = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
-        if !refused && io::stdout().is_terminal() { Paint::On } else { Paint::Off }
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
+        if !no_color && io::stdout().is_terminal() { Paint::On } else { Paint::Off }
     }
 
     fn code(self, code: &str, text: &str) -> String {
@@ -125,13 +126,13 @@ mod tests {
         let text = "a\x1b[2J\r\x07\u{9b}\n  ::error::x ##[error] std::io\n";
         let escaped =
             "a\\u001b[2J\\u000d\\u0007\\u009b\n  \\u003a:error::x \\u0023#[error] std::io\n";
-        assert_eq!(inert(text, Paint::On), escaped);
+        assert_eq!(escape_controls(text, Paint::On), escaped);
         let coloured = Paint::On.bad("FAIL");
-        assert_eq!(inert(&coloured, Paint::On), coloured);
-        assert!(!inert(&coloured, Paint::Off).contains('\x1b'));
+        assert_eq!(escape_controls(&coloured, Paint::On), coloured);
+        assert!(!escape_controls(&coloured, Paint::Off).contains('\x1b'));
         let json = serde_json::json!(text);
         let read: serde_json::Value =
-            serde_json::from_str(&inert(&json.to_string(), Paint::Off)).unwrap();
+            serde_json::from_str(&escape_controls(&json.to_string(), Paint::Off)).unwrap();
         assert_eq!(read, json);
     }
 }

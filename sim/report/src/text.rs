@@ -6,7 +6,7 @@ pub use kernel::text::clipped;
 /// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units with three decimals:
 /// times from 1 ms in `ms`, shorter ones in `us`, and sizes from 1,000 bytes in `KB`. Use it only
 /// for display, never for values that are replayed.
-pub(crate) fn legible(text: &str) -> String {
+pub(crate) fn humanise_units(text: &str) -> String {
     let word = |word: &str| {
         let (head, comma) = word.strip_suffix(',').map_or((word, ""), |head| (head, ","));
         let number = |unit: &str| head.strip_suffix(unit)?.parse::<u64>().ok();
@@ -57,10 +57,10 @@ mod tests {
 
     #[test]
     fn only_long_quantities_are_rewritten() {
-        assert_eq!(legible("n3, 67101609ns more"), "n3, 67.101 ms more");
-        assert_eq!(legible("1500us, 24987B"), "1.500 ms, 24.987 KB");
-        assert_eq!(legible("12345ns 999B 50ms 900us"), "12.345 us 999B 50ms 900us");
-        assert_eq!(legible("n1,n3 both 0B"), "n1,n3 both 0B");
+        assert_eq!(humanise_units("n3, 67101609ns more"), "n3, 67.101 ms more");
+        assert_eq!(humanise_units("1500us, 24987B"), "1.500 ms, 24.987 KB");
+        assert_eq!(humanise_units("12345ns 999B 50ms 900us"), "12.345 us 999B 50ms 900us");
+        assert_eq!(humanise_units("n1,n3 both 0B"), "n1,n3 both 0B");
     }
 
     #[test]

@@ -7,16 +7,16 @@ use kernel::run::show;
 use kernel::scenario::Scenario;
 use kernel::scenario::sibling::{Difference, differences};
 use kernel::session::Session;
-use kernel::tour::{StormResult, TourResult};
+use kernel::tour::{TourResult, TourStop};
 
-use crate::run::page::{Page, capitals};
-use crate::table::{short, table, wrapped};
+use crate::run::text::{RunReport, verdict_label};
+use crate::table::{table, truncated, wrapped};
 
 /// The metrics in the table, if any run has them.
 const COLUMNS: [&str; 5] =
     ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
 /// The maximum number of lines in the timeline.
-const STORY_LINES: usize = 15;
+const TIMELINE_LINES: usize = 15;
 /// The maximum number of settings listed per row.
 const SETTINGS_MAX: usize = 2;
 /// The width at which text wraps, in characters.
@@ -24,17 +24,17 @@ const WIDTH: usize = 110;
 
 /// One line of JSON per storm.
 pub fn json(result: &TourResult) -> String {
-    let line = |s: &StormResult| {
-        format!("{}\n", s.storm.outcome.json(s.cure.as_ref().map(|cure| &cure.outcome)))
+    let line = |s: &TourStop| {
+        format!("{}\n", s.failure.outcome.json(s.fix.as_ref().map(|fix| &fix.outcome)))
     };
-    result.storms.iter().map(line).collect()
+    result.stops.iter().map(line).collect()
 }
 
 /// The tour as text.
 pub fn text(session: &Session, result: &TourResult) -> String {
     let seed = result.seed;
-    let storms = &result.storms;
-    let first = &storms[0].storm.scenario;
+    let storms = &result.stops;
+    let first = &storms[0].failure.scenario;
     let columns = columns(storms);
     let about = format!(
         "Real node code runs here in virtual time, on modelled disks, links, cores and clocks: one seed, one \
@@ -42,24 +42,24 @@ pub fn text(session: &Session, result: &TourResult) -> String {
          same cluster and load but for the settings named. SHOWN: what the scenario says it shows was there, \
          and no other check failed."
     );
-    let story = Page::new(session, &first.name, first, &storms[0].storm.outcome);
+    let timeline = RunReport::new(session, &first.name, first, &storms[0].failure.outcome);
     let mut text = wrapped(&about, 0, WIDTH);
     text.push_str(&format!("\n{}", rows(storms, &columns)));
-    if let Some(story) = story.story(STORY_LINES) {
-        text.push_str(&format!("\n{}\n{story}", first.head.title.0));
+    if let Some(timeline) = timeline.timeline(TIMELINE_LINES) {
+        text.push_str(&format!("\n{}\n{timeline}", first.head.title.0));
     }
-    text.push_str(&format!("\nNext\n{}", next(session, storms, &columns, seed)));
+    text.push_str(&format!("\nNext\n{}", next_commands(session, storms, &columns, seed)));
     text
 }
 
 /// Returns the metrics for the table: those in `COLUMNS` that some run has, or else the scenarios'
 /// own columns.
-fn columns(storms: &[StormResult]) -> Vec<String> {
-    let has = |name: &str| storms.iter().any(|s| s.storm.outcome.measure(name).is_some());
+fn columns(storms: &[TourStop]) -> Vec<String> {
+    let has = |name: &str| storms.iter().any(|s| s.failure.outcome.measure(name).is_some());
     let mut columns: Vec<String> =
         COLUMNS.iter().filter(|c| has(c)).map(|c| (*c).to_string()).collect();
     if columns.is_empty() {
-        for name in storms.iter().flat_map(|s| &s.storm.scenario.columns) {
+        for name in storms.iter().flat_map(|s| &s.failure.scenario.columns) {
             if has(name) && !columns.contains(name) && columns.len() < COLUMNS.len() {
                 columns.push(name.clone());
             }
@@ -70,7 +70,7 @@ fn columns(storms: &[StormResult]) -> Vec<String> {
 
 /// Renders the table. Each run has a line of metrics, and a line with the settings in which it
 /// differs from its counterpart.
-fn rows(storms: &[StormResult], columns: &[String]) -> String {
+fn rows(storms: &[TourStop], columns: &[String]) -> String {
     let split = |name: &String| match name.rsplit_once('_') {
         Some((head, tail)) => (format!("{head}_"), tail.to_string()),
         None => (String::new(), name.clone()),
@@ -81,14 +81,15 @@ fn rows(storms: &[StormResult], columns: &[String]) -> String {
         cells.iter().map(|c| (*c).to_string()).chain(rest).collect::<Vec<String>>()
     };
     let mut rows = vec![line(["", "", ""], upper), line(["", "scenario", "verdict"], lower)];
-    for StormResult { storm, cure, .. } in storms {
-        let (here, there) = settings(&storm.scenario, cure.as_ref().map(|cure| &*cure.scenario));
-        let storm = ("storm", &storm.outcome, here);
-        let cure = cure.as_ref().map(|cure| ("cure", &cure.outcome, there));
-        for (kind, outcome, settings) in std::iter::once(storm).chain(cure) {
-            let figure = |name: &String| outcome.measure(name).map_or("-".to_string(), show);
-            let figures = columns.iter().map(figure).collect();
-            rows.push(line([kind, &outcome.scenario, &capitals(outcome.verdict)], figures));
+    for TourStop { failure: storm, fix, .. } in storms {
+        let (failure_settings, fix_settings) =
+            settings(&storm.scenario, fix.as_ref().map(|fix| &*fix.scenario));
+        let storm = ("storm", &storm.outcome, failure_settings);
+        let fix = fix.as_ref().map(|fix| ("cure", &fix.outcome, fix_settings));
+        for (kind, outcome, settings) in std::iter::once(storm).chain(fix) {
+            let metric = |name: &String| outcome.measure(name).map_or("-".to_string(), show);
+            let metrics = columns.iter().map(metric).collect();
+            rows.push(line([kind, &outcome.scenario, &verdict_label(outcome.verdict)], metrics));
             rows.push(line(["", &format!("  {settings}"), ""], Vec::new()));
         }
     }
@@ -100,12 +101,12 @@ fn rows(storms: &[StormResult], columns: &[String]) -> String {
 
 /// Returns the settings in which a scenario and its fix differ, as (the scenario's values, the
 /// fix's values).
-fn settings(storm: &Scenario, cure: Option<&Scenario>) -> (String, String) {
-    let differences = cure.map_or_else(Vec::new, |cure| differences(storm, cure));
+fn settings(storm: &Scenario, fix: Option<&Scenario>) -> (String, String) {
+    let differences = fix.map_or_else(Vec::new, |fix| differences(storm, fix));
     let of = |value: fn(&Difference) -> &Option<String>| {
         let one = |d: &Difference| {
             let name = d.key.strip_prefix("cluster.config.").unwrap_or(&d.key);
-            let value = value(d).as_ref().map_or("-".to_string(), |v| short(v, 24));
+            let value = value(d).as_ref().map_or("-".to_string(), |v| truncated(v, 24));
             format!("{} {value}", name.strip_suffix(".value").unwrap_or(name))
         };
         let named: Vec<String> = differences.iter().take(SETTINGS_MAX).map(one).collect();
@@ -118,9 +119,9 @@ fn settings(storm: &Scenario, cure: Option<&Scenario>) -> (String, String) {
 }
 
 /// Renders the suggested next commands, each with its purpose.
-fn next(session: &Session, storms: &[StormResult], columns: &[String], seed: u64) -> String {
-    let first = &storms[0].storm.scenario.name;
-    let last = &storms[storms.len() - 1].storm.scenario;
+fn next_commands(session: &Session, storms: &[TourStop], columns: &[String], seed: u64) -> String {
+    let first = &storms[0].failure.scenario.name;
+    let last = &storms[storms.len() - 1].failure.scenario;
     let measures = &session.registry.measures;
     let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
     let (word, what) = match known {

@@ -18,7 +18,7 @@ const UNSEEDED_TOKIO: &str = if cfg!(tokio_unstable) {
 
 /// Renders the result as text. `program`, `scenario_arg` and `changes` form the command that
 /// repeats the check.
-pub fn text(result: &VerifyResult, program: &str, asked: &str, changes: &Changes) -> String {
+pub fn text(result: &VerifyResult, program: &str, scenario_arg: &str, changes: &Changes) -> String {
     let paint = Paint::stdout();
     let VerifyResult { scenario, seed, digest, .. } = result;
     let Some(mismatch) = &result.mismatch else {
@@ -33,15 +33,15 @@ pub fn text(result: &VerifyResult, program: &str, asked: &str, changes: &Changes
         "{}  {scenario} seed {seed}\n  {}\n  rerun  {program} verify {} --seed {seed}{}\n",
         paint.bad("NOT DETERMINISTIC"),
         describe(mismatch).trim_end().replace('\n', "\n  "),
-        quoted(asked),
-        changes.typed()
+        quoted(scenario_arg),
+        changes.shell_arguments()
     )
 }
 
 /// The result as one line of JSON.
 pub fn json(result: &VerifyResult) -> String {
     #[derive(Serialize)]
-    struct Line<'a> {
+    struct VerifyJson<'a> {
         scenario: &'a str,
         seed: u64,
         same: bool,
@@ -49,7 +49,7 @@ pub fn json(result: &VerifyResult) -> String {
         events: u64,
         difference: Option<String>,
     }
-    kernel::json::line(&Line {
+    kernel::json::line(&VerifyJson {
         scenario: &result.scenario,
         seed: result.seed,
         same: result.mismatch.is_none(),
@@ -77,7 +77,7 @@ fn describe(mismatch: &Mismatch) -> String {
 }
 
 fn divergence(subject: &str, runs: &Divergence) -> String {
-    let entries = match &runs.parting {
+    let entries = match &runs.point {
         Some(parting) => diff::divergence(parting),
         None => "the difference did not recur when both runs were repeated\n".to_string(),
     };

@@ -4,16 +4,16 @@ use std::sync::atomic::Ordering;
 
 use kernel::error::Error;
 use kernel::session::Session;
-use kernel::sweep::batch::{self, Counters, Order, Runs};
+use kernel::sweep::batch::{self, BatchEntry, Counters, Runs};
 use report::interrupt::Interrupt;
-use report::progress::{Progress, meanwhile};
+use report::progress::{Progress, with_periodic_updates};
 
 /// Runs each order (a scenario and its seeds) on `jobs` worker processes. Returns `None` if
 /// interrupted.
 pub(crate) fn run_batch(
     session: &Session,
     name: &str,
-    orders: &[Order],
+    orders: &[BatchEntry],
     jobs: usize,
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<Runs>>, Error> {
@@ -21,7 +21,7 @@ pub(crate) fn run_batch(
     let mut progress = Progress::runs(name, total);
     let counters = Counters::default();
     // A single run can take minutes, so the progress line is updated on a timer.
-    let runs = meanwhile(
+    let runs = with_periodic_updates(
         || {
             progress.tick(
                 counters.finished.load(Ordering::Relaxed),

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::arm::{
-    Arm, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, Remains, TaskId,
+    Arm, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, RetainedState, TaskId,
     ThreadId, Ticket,
 };
 use host::{Chunks, Class, Event, Mono, TrySendError, Wall};
 
 use crate::draw::mix;
-use crate::shared::{Lent, Shared};
+use crate::shared::{Shared, StateGuard};
 use crate::task::spawn;
 use crate::world::{RequestKind, World};
 
@@ -36,21 +36,21 @@ impl SimBackend {
 
     /// Borrows the world, or returns `None` if this boot has ended.
     #[inline(always)]
-    fn world(&self) -> Option<Lent<World>> {
-        let world = self.shared.world_if_any()?;
+    fn world(&self) -> Option<StateGuard<World>> {
+        let world = self.shared.try_world()?;
         world.env.hosts[self.host].is_in_boot(self.boot).then_some(world)
     }
 
     /// Calls the closure with the world, or returns `None` if this boot has ended.
-    fn act<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
+    fn with_world<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
         self.world().map(|mut world| act(&mut world))
     }
 
     /// Calls the closure with the world even if this boot has ended. Returns `None` if the run has
     /// ended.
     #[inline]
-    fn act_in_any_boot<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
-        self.shared.world_if_any().map(|mut world| act(&mut world))
+    fn with_world_in_any_boot<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
+        self.shared.try_world().map(|mut world| act(&mut world))
     }
 }
 
@@ -58,7 +58,7 @@ impl SimBackend {
 #[inline(always)]
 fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
     let World { env, network, storage, cpus, clocks, memory, .. } = world;
-    let done = match op {
+    let result = match op {
         Op::Open { path, mode } => storage.open(host, &path, mode),
         Op::Rename { from, to } => storage.rename(env, host, &from, &to),
         Op::Remove { path } => storage.disk_mut(host).remove(&path).map(|()| Done::Unit),
@@ -84,7 +84,7 @@ fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
         Op::SyncDir => return storage.submit_dir_fsync(env, host),
         Op::Accept { listener } => return network.submit_accept(env, host, listener),
         Op::Dial { addr, within, style } => {
-            return network.submit_dial(env, host, &addr, within, style);
+            return network.submit_connect(env, host, &addr, within, style);
         }
         Op::Send { conn, class, frame } => {
             return network.submit_send(env, host, conn as usize, class, frame);
@@ -96,7 +96,7 @@ fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
         Op::Join { task } => return env.scheduler.submit_join(host, task),
         Op::Collect => return memory.submit_collect(env, cpus, host),
     };
-    env.scheduler.completed(host, done)
+    env.scheduler.completed(host, result)
 }
 
 impl Arm for SimBackend {
@@ -112,15 +112,15 @@ impl Arm for SimBackend {
         let kind = RequestKind::of(&op);
         let ticket = submit(&mut world, self.host, op);
         let env = &mut world.env;
-        let waits = env.scheduler.is_waiting(ticket);
-        env.observation.requested(env.now(), env.actor(self.host), ticket, kind, waits);
+        let is_pending = env.scheduler.is_waiting(ticket);
+        env.observation.on_request(env.now(), env.actor(self.host), ticket, kind, is_pending);
         ticket
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
         let read =
             |w: &mut World| w.storage.submit_read(&mut w.env, self.host, file, (offset, len), true);
-        self.act(read).unwrap_or(NEVER)
+        self.with_world(read).unwrap_or(NEVER)
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
@@ -129,10 +129,10 @@ impl Arm for SimBackend {
                 if !world.env.observation.is_on() {
                     return world.poll_request(ticket, cx.waker());
                 }
-                let answer = ready!(world.poll_request(ticket, cx.waker()));
+                let result = ready!(world.poll_request(ticket, cx.waker()));
                 let env = &mut world.env;
-                env.observation.answered(env.now(), env.actor(self.host), ticket, &answer);
-                Poll::Ready(answer)
+                env.observation.on_result(env.now(), env.actor(self.host), ticket, &result);
+                Poll::Ready(result)
             }
             _ => Poll::Pending,
         }
@@ -145,21 +145,24 @@ impl Arm for SimBackend {
         }
         let World { env, network, .. } = &mut *world;
         if env.observation.is_on() {
-            env.observation.abandoned(env.now(), self.host, ticket, |end| network.inbox_len(end));
+            env.observation.on_abandon(env.now(), self.host, ticket, |end| network.inbox_len(end));
         }
         world.free_request(ticket);
     }
 
     fn now(&self) -> Mono {
-        self.act_in_any_boot(|w| w.clocks[self.host].read_mono(&mut w.env)).unwrap_or(Mono(0))
+        self.with_world_in_any_boot(|w| w.clocks[self.host].read_mono(&mut w.env))
+            .unwrap_or(Mono(0))
     }
 
     fn awake(&self) -> Mono {
-        self.act_in_any_boot(|w| w.clocks[self.host].read_awake(&mut w.env)).unwrap_or(Mono(0))
+        self.with_world_in_any_boot(|w| w.clocks[self.host].read_awake(&mut w.env))
+            .unwrap_or(Mono(0))
     }
 
     fn wall(&self) -> Wall {
-        self.act_in_any_boot(|w| w.clocks[self.host].read_wall(&mut w.env)).unwrap_or(Wall(0))
+        self.with_world_in_any_boot(|w| w.clocks[self.host].read_wall(&mut w.env))
+            .unwrap_or(Wall(0))
     }
 
     fn thread(&self, name: &'static str) -> ThreadId {
@@ -184,24 +187,24 @@ impl Arm for SimBackend {
     }
 
     fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError> {
-        let sent = self.act(|w| w.network.try_send(&mut w.env, conn as usize, class, frame));
+        let sent = self.with_world(|w| w.network.try_send(&mut w.env, conn as usize, class, frame));
         sent.unwrap_or(Err(TrySendError::Closed))
     }
 
     fn close(&self, conn: ConnId, how: Close) {
-        self.act(|w| w.network.close(&mut w.env, conn as usize, how));
+        self.with_world(|w| w.network.close(&mut w.env, conn as usize, how));
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
-        self.act(|world| world.network.set_user_timeout(conn as usize, silence));
+        self.with_world(|world| world.network.set_user_timeout(conn as usize, silence));
     }
 
     fn close_file(&self, file: FileId) {
-        self.act(|world| world.storage.close(self.host, file));
+        self.with_world(|world| world.storage.close(self.host, file));
     }
 
     fn close_listener(&self, listener: ListenerId) {
-        self.act(|w| w.network.close_listener(&mut w.env, self.host, listener));
+        self.with_world(|w| w.network.close_listener(&mut w.env, self.host, listener));
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
@@ -215,31 +218,33 @@ impl Arm for SimBackend {
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        let answer = self.act(|world| world.request_memory(self.host, op));
-        answer.unwrap_or_else(|| Err(io::Error::other("this boot of the host has ended")))
+        let result = self.with_world(|world| world.request_memory(self.host, op));
+        result.unwrap_or_else(|| Err(io::Error::other("this boot of the host has ended")))
     }
 
     fn share(&self, bytes: Bytes) -> Bytes {
         match self.world() {
-            Some(mut world) => world.memory.share(bytes),
+            Some(mut world) => world.memory.dedup(bytes),
             None => bytes,
         }
     }
 
-    fn leave(&self, remains: Remains) {
+    fn leave(&self, remains: RetainedState) {
         // A boot calls this while it shuts down, so it may already have ended.
-        self.act_in_any_boot(|world| world.env.hosts[self.host].leave(self.boot, remains));
+        self.with_world_in_any_boot(|world| {
+            world.env.hosts[self.host].retain_memory(self.boot, remains)
+        });
     }
 
-    fn inherit(&self) -> Option<Remains> {
-        self.world()?.env.hosts[self.host].inherit()
+    fn inherit(&self) -> Option<RetainedState> {
+        self.world()?.env.hosts[self.host].take_retained_memory()
     }
 
     fn emit(&self, event: &dyn Event) {
-        self.act(|world| self.shared.emit(world, self.host, event));
+        self.with_world(|world| self.shared.emit(world, self.host, event));
     }
 
-    fn planted(&self, plant: &'static str) -> bool {
-        self.world().is_some_and(|world| world.env.faults.is_bug_injected(plant))
+    fn planted(&self, bug: &'static str) -> bool {
+        self.world().is_some_and(|world| world.env.faults.is_bug_injected(bug))
     }
 }

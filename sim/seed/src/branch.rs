@@ -31,10 +31,10 @@ pub struct Branch {
 impl Branch {
     /// Parses `TIME:NUMBER`, such as `1.25s:3`. The time may be copied from a timeline.
     pub fn parse(text: &str) -> Result<Branch, String> {
-        let wrong = || format!("`{text}` is not TIME:NUMBER, such as 1.25s:3");
-        let (at, number) = text.split_once(':').ok_or_else(wrong)?;
+        let invalid = || format!("`{text}` is not TIME:NUMBER, such as 1.25s:3");
+        let (at, number) = text.split_once(':').ok_or_else(invalid)?;
         let at = parse_instant(at)?;
-        Ok(Branch { at, number: number.trim().parse().map_err(|_| wrong())? })
+        Ok(Branch { at, number: number.trim().parse().map_err(|_| invalid())? })
     }
 }
 

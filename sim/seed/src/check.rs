@@ -87,14 +87,14 @@ impl View<'_> {
 
     /// Whether messages that `a` sends now can reach `b` without waiting for a fault to end.
     pub fn reaches(&self, a: usize, b: usize) -> bool {
-        !self.world.network.is_silent((a, b))
+        !self.world.network.is_blocked((a, b))
     }
 
     /// Whether any node is down, paused or unreachable from another node.
     pub fn disturbed(&self) -> bool {
         let env = &self.world.env;
         env.hosts.nodes().any(|h| !self.live(h) || self.paused(h))
-            || self.world.network.any_node_is_unheard(env)
+            || self.world.network.any_node_is_unreachable(env)
     }
 
     /// Whether a fault has destroyed or changed durable bytes on the host's disk.
@@ -105,7 +105,7 @@ impl View<'_> {
     /// Whether the host has lost durable bytes or directory entries in a way that cannot be
     /// reliably detected.
     pub fn forgot(&self, host: usize) -> bool {
-        self.world.storage.disk(host).losses().has_forgotten()
+        self.world.storage.disk(host).losses().has_silent_loss()
     }
 
     /// Whether the host's node refused to serve because of disk damage or data loss. Such a node
@@ -198,7 +198,7 @@ impl Finding {
 
 /// Whether an `eventually` property currently holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum LivenessStatus {
     /// The property holds now.
     Holds,
     /// The property does not hold yet. The text names what is missing, and on which hosts.
@@ -283,19 +283,19 @@ impl Measure {
 
 /// The event types that a check subscribes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hears {
+pub enum EventFilter {
     /// Every event.
     Everything,
     /// Only events of these types. The check is not called for others, which would not affect it.
     Only(&'static [TypeId]),
 }
 
-impl Hears {
+impl EventFilter {
     /// Whether events of the given type pass the filter.
     pub fn covers(self, event: TypeId) -> bool {
         match self {
-            Hears::Everything => true,
-            Hears::Only(types) => types.contains(&event),
+            EventFilter::Everything => true,
+            EventFilter::Only(types) => types.contains(&event),
         }
     }
 }
@@ -351,8 +351,8 @@ pub trait Check: Send {
     /// Returns the event types that the check subscribes to. The result must never change. Most
     /// events concern few checks, and calling every check would cost more than the checks' own
     /// work.
-    fn hears(&self) -> Hears {
-        Hears::Everything
+    fn hears(&self) -> EventFilter {
+        EventFilter::Everything
     }
 
     /// Whether the check can skip all events with the same name as this one, although it subscribes
@@ -373,8 +373,8 @@ pub trait Check: Send {
 
     /// For `eventually` checks: returns whether the property holds now. Called after all faults are
     /// healed.
-    fn standing(&self, _view: &View<'_>) -> Standing {
-        Standing::Holds
+    fn standing(&self, _view: &View<'_>) -> LivenessStatus {
+        LivenessStatus::Holds
     }
 
     /// For `eventually` checks: whether the cluster has recovered from the final fault, even if it
@@ -403,7 +403,7 @@ pub trait Check: Send {
 
     /// For `measures` checks: whether the check also receives events before the load phase and
     /// after the metrics close.
-    fn hears_whole_run(&self) -> bool {
+    fn observes_whole_run(&self) -> bool {
         false
     }
 
@@ -418,3 +418,9 @@ pub trait Check: Send {
         Vec::new()
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::EventFilter as Hears;
+#[doc(hidden)]
+pub use self::LivenessStatus as Standing;

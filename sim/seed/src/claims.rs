@@ -23,7 +23,7 @@ use crate::registry::{Registry, unknown};
 use figure::Printed;
 
 /// The default for `claim_seeds`.
-const SEEDS: u64 = 200;
+const DEFAULT_SEEDS: u64 = 200;
 /// The maximum for `claim_seeds`. A larger value is assumed to be a typo.
 const SEEDS_MAX: u64 = 100_000;
 
@@ -159,9 +159,9 @@ impl Claims {
     /// Reads the keys `claim_seeds`, `varies` and `sibling_of`, and the `[[claim]]` tables. Must be
     /// called last, because rows refer to the effective settings.
     pub fn read(r: &mut Reader<'_>, registry: &Registry) -> Claims {
-        let in_force = r.effective.len();
-        let known: Vec<String> = r.effective.iter().map(|e| e.key.clone()).collect();
-        let seeds = r.one("", "claim_seeds").map_or(Ok(SEEDS), |text| {
+        let effective_len = r.effective.len();
+        let known_keys: Vec<String> = r.effective.iter().map(|e| e.key.clone()).collect();
+        let seeds = r.one("", "claim_seeds").map_or(Ok(DEFAULT_SEEDS), |text| {
             let seeds = text.parse().ok().filter(|n| (1..=SEEDS_MAX).contains(n));
             seeds.ok_or(format!(
                 "`{text}` is not a valid number of seeds (allowed: 1 to {SEEDS_MAX})"
@@ -169,72 +169,80 @@ impl Claims {
         });
         let seeds = seeds.unwrap_or_else(|why| {
             r.problem("claim_seeds", why);
-            SEEDS
+            DEFAULT_SEEDS
         });
         let varies = r.many("", "varies");
-        for key in varies.iter().filter(|key| !known.contains(key)) {
+        for key in varies.iter().filter(|key| !known_keys.contains(key)) {
             r.problem(
                 "varies",
-                unknown("effective setting", key, known.iter().map(String::as_str)),
+                unknown("effective setting", key, known_keys.iter().map(String::as_str)),
             );
         }
         let sibling_of = r.one("", "sibling_of");
         let mut rows: Vec<Row> = Vec::new();
         for i in 0..r.doc.count("claim") {
-            let Some(row) = read_row(r, registry, &format!("claim.{i}"), &known) else { continue };
+            let Some(row) = read_row(r, registry, &format!("claim.{i}"), &known_keys) else {
+                continue;
+            };
             match rows.iter().any(|other| other.name() == row.name()) {
                 true => r.problem(&format!("claim.{i}.row"), "this row appears twice"),
                 false => rows.push(row),
             }
         }
-        r.effective.truncate(in_force);
+        r.effective.truncate(effective_len);
         Claims { seeds, rows, varies, sibling_of }
     }
 }
 
-fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String]) -> Option<Row> {
-    let before = r.problems.len();
+fn read_row(
+    r: &mut Reader<'_>,
+    registry: &Registry,
+    section: &str,
+    known_keys: &[String],
+) -> Option<Row> {
+    let problems_before = r.problems.len();
     let mut text = |name: &str| {
-        let text = r.one(at, name);
+        let text = r.one(section, name);
         if text.as_ref().is_none_or(|text| text.trim().is_empty()) {
-            r.problem(&format!("{at}.{name}"), format!("a claim needs `{name}`"));
+            r.problem(&format!("{section}.{name}"), format!("a claim needs `{name}`"));
         }
         text.unwrap_or_default()
     };
     let [row, claim, value] = ["row", "claim", "value"].map(&mut text);
     let role = text("role");
     let provenance = text("provenance");
-    let role = word(r, at, "role", &role, &Role::ALL, Role::word);
-    let provenance = word(r, at, "provenance", &provenance, &Provenance::ALL, Provenance::word);
-    let named = r.one(at, "document");
-    let named = r.one(at, "report").or(named).unwrap_or_default();
-    if named.trim().is_empty() {
-        r.problem(&format!("{at}.report"), "a claim needs `report`");
+    let role = parse_keyword(r, section, "role", &role, &Role::ALL, Role::word);
+    let provenance =
+        parse_keyword(r, section, "provenance", &provenance, &Provenance::ALL, Provenance::word);
+    let report_name = r.one(section, "document");
+    let report_name = r.one(section, "report").or(report_name).unwrap_or_default();
+    if report_name.trim().is_empty() {
+        r.problem(&format!("{section}.report"), "a claim needs `report`");
     }
-    let (report, document) = registry.report(&named);
+    let (report, document) = registry.report(&report_name);
     let report = report.to_string();
     let document = document.to_string();
-    let note = r.one(at, "note").unwrap_or_default();
-    let sized = r.one(at, "sized");
+    let note = r.one(section, "note").unwrap_or_default();
+    let sized = r.one(section, "sized");
     if sized.as_ref().is_some_and(|sized| !matches!(sized.as_str(), "true" | "false")) {
-        r.problem(&format!("{at}.sized"), "expected true or false");
+        r.problem(&format!("{section}.sized"), "expected true or false");
     }
     let sized = sized.as_deref() == Some("true");
-    let simulated = read_simulated(r, registry, at, &value, known);
-    let place = r.doc.get(&format!("{at}.row")).map(|item| item.place.clone());
+    let simulated = read_simulated(r, registry, section, &value, known_keys);
+    let place = r.doc.get(&format!("{section}.row")).map(|item| item.place.clone());
     let role = role?;
     let provenance = provenance?;
     let simulated = simulated?;
-    let put_in = matches!(simulated, Simulated::Setting(_));
-    if put_in != (role == Role::Input) {
+    let is_setting = matches!(simulated, Simulated::Setting(_));
+    if is_setting != (role == Role::Input) {
         r.problem(
-            &format!("{at}.role"),
+            &format!("{section}.role"),
             "a claim has a `setting` if and only if its role is `input`",
         );
     }
     if role == Role::Contradicted && note.trim().is_empty() {
         let why = "a `contradicted` claim needs a `note` that cites the contradicting source";
-        r.problem(&format!("{at}.role"), why);
+        r.problem(&format!("{section}.role"), why);
     }
     let place = place.unwrap_or_default();
     let row = Row {
@@ -250,12 +258,12 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
         note,
         place,
     };
-    (r.problems.len() == before).then_some(row)
+    (r.problems.len() == problems_before).then_some(row)
 }
 
-fn word<T: Copy>(
+fn parse_keyword<T: Copy>(
     r: &mut Reader<'_>,
-    at: &str,
+    section: &str,
     name: &str,
     text: &str,
     all: &[T],
@@ -263,12 +271,12 @@ fn word<T: Copy>(
 ) -> Option<T> {
     let found = all.iter().copied().find(|one| show(*one) == text);
     if found.is_none() && !text.is_empty() {
-        let words: Vec<&str> = all.iter().map(|one| show(*one)).collect();
-        let hint = match nearest(text, words.iter().copied()) {
+        let keywords: Vec<&str> = all.iter().map(|one| show(*one)).collect();
+        let hint = match nearest(text, keywords.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("expected one of {}", words.join(", ")),
+            None => format!("expected one of {}", keywords.join(", ")),
         };
-        r.problem(&format!("{at}.{name}"), format!("no {name} `{text}`; {hint}"));
+        r.problem(&format!("{section}.{name}"), format!("no {name} `{text}`; {hint}"));
     }
     found
 }
@@ -278,62 +286,62 @@ fn word<T: Copy>(
 fn read_simulated(
     r: &mut Reader<'_>,
     registry: &Registry,
-    at: &str,
+    section: &str,
     value: &str,
-    known: &[String],
+    known_keys: &[String],
 ) -> Option<Simulated> {
-    let measure = r.one(at, "measure");
-    let setting = r.one(at, "setting");
-    let order = r.many(at, "order");
+    let measure = r.one(section, "measure");
+    let setting = r.one(section, "setting");
+    let order = r.many(section, "order");
     let given = [measure.is_some(), setting.is_some(), !order.is_empty()];
     if given.iter().filter(|given| **given).count() != 1 {
-        r.problem(at, "a claim needs exactly one of `measure`, `order` and `setting`");
+        r.problem(section, "a claim needs exactly one of `measure`, `order` and `setting`");
         return None;
     }
     if let Some(key) = setting {
-        if !known.contains(&key) {
-            let why = unknown("effective setting", &key, known.iter().map(String::as_str));
-            r.problem(&format!("{at}.setting"), why);
+        if !known_keys.contains(&key) {
+            let why = unknown("effective setting", &key, known_keys.iter().map(String::as_str));
+            r.problem(&format!("{section}.setting"), why);
         }
         return Some(Simulated::Setting(key));
     }
     let printed = match Printed::parse(value) {
         Ok(printed) => printed,
         Err(why) => {
-            r.problem(&format!("{at}.value"), why);
+            r.problem(&format!("{section}.value"), why);
             return None;
         }
     };
-    let measures = || registry.measures.iter().map(|m| m.0);
-    let key = format!("{at}.{}", if measure.is_some() { "measure" } else { "order" });
-    let mut of = Vec::new();
+    let known_metrics = || registry.measures.iter().map(|m| m.0);
+    let key = format!("{section}.{}", if measure.is_some() { "measure" } else { "order" });
+    let mut metrics = Vec::new();
     for text in measure.iter().chain(&order) {
         let (scenario, name) = match text.split_once('.') {
             Some((scenario, name)) if measure.is_none() => (Some(scenario.to_string()), name),
             _ => (None, text.as_str()),
         };
         // Metric names cannot be validated if the registry lists none.
-        if !registry.measures.is_empty() && !measures().any(|known| known == name) {
-            r.problem(&key, unknown("metric", name, measures()));
+        if !registry.measures.is_empty() && !known_metrics().any(|known_keys| known_keys == name) {
+            r.problem(&key, unknown("metric", name, known_metrics()));
         }
-        of.push((scenario, name.to_string()));
+        metrics.push((scenario, name.to_string()));
     }
     match (&printed, measure) {
-        (Printed::Order(figures), None) if figures.len() == of.len() => {
-            Some(Simulated::Order(of, printed))
+        (Printed::Order(figures), None) if figures.len() == metrics.len() => {
+            Some(Simulated::Order(metrics, printed))
         }
         (Printed::Order(figures), None) => {
             let have = figures.len();
-            let want = of.len();
+            let want = metrics.len();
             r.problem(
-                &format!("{at}.value"),
+                &format!("{section}.value"),
                 format!("`value` has {have} figures, but `order` has {want}"),
             );
             None
         }
         (Printed::Order(_), Some(_)) | (_, None) => {
             r.problem(
-                &format!("{at}.value"),
+                &format!("{section}.value"),
                 "`order = [..]` needs a value of the form `A -> B`, and such a value needs `order`",
             );
             None

@@ -11,7 +11,7 @@ use host::unit::{parse_duration, parse_size};
 use crate::check::{Measure, Unit};
 
 /// The comparison operators, longest first, and the orderings that satisfy each.
-const SIGNS: [(&str, &[Ordering]); 5] = [
+const OPERATORS: [(&str, &[Ordering]); 5] = [
     (">=", &[Greater, Equal]),
     ("<=", &[Less, Equal]),
     ("==", &[Equal]),
@@ -21,71 +21,71 @@ const SIGNS: [(&str, &[Ordering]); 5] = [
 
 /// A parsed `METRIC OPERATOR VALUE` expression.
 pub(crate) struct Condition<'a> {
-    pub measure: &'a str,
-    passes: &'static [Ordering],
+    pub metric: &'a str,
+    accepted: &'static [Ordering],
     value: &'a str,
 }
 
 impl Condition<'_> {
     /// Parses a condition. Returns `None` if the text contains no comparison operator.
-    pub fn of(text: &str) -> Option<Condition<'_>> {
-        SIGNS.into_iter().find_map(|(sign, passes)| {
-            let (measure, value) = text.split_once(sign)?;
-            Some(Condition { measure: measure.trim(), passes, value: value.trim() })
+    pub fn parse(text: &str) -> Option<Condition<'_>> {
+        OPERATORS.into_iter().find_map(|(operator, accepted)| {
+            let (metric, value) = text.split_once(operator)?;
+            Some(Condition { metric: metric.trim(), accepted, value: value.trim() })
         })
     }
 
     /// Evaluates the condition. It is false if the metric has no value yet. Fails if the units do
     /// not match.
-    pub fn holds(&self, measures: &[Measure]) -> Result<bool, String> {
-        let Some(measure) = measures.iter().find(|m| m.name == self.measure) else {
+    pub fn holds(&self, metrics: &[Measure]) -> Result<bool, String> {
+        let Some(metric) = metrics.iter().find(|m| m.name == self.metric) else {
             return Ok(false);
         };
-        let Some(value) = quantity(self.value, measure.unit) else {
+        let Some(value) = parse_quantity(self.value, metric.unit) else {
             let value = self.value;
-            let unit = measure.unit.word();
+            let unit = metric.unit.word();
             return Err(format!(
                 "`{value}` is not a valid value in {unit}; times and sizes need a unit suffix"
             ));
         };
-        Ok(self.passes.contains(&measure.value.cmp(&value)))
+        Ok(self.accepted.contains(&metric.value.cmp(&value)))
     }
 
     /// Rejects a value that is not valid for any metric.
-    pub fn check(&self) -> Result<(), String> {
-        is_quantity(self.value)
+    pub fn validate(&self) -> Result<(), String> {
+        validate_quantity(self.value)
     }
 }
 
 /// Rejects a value that is not valid for any metric.
-pub(crate) fn is_quantity(value: &str) -> Result<(), String> {
+pub(crate) fn validate_quantity(value: &str) -> Result<(), String> {
     let units = [Unit::Time, Unit::Bytes, Unit::Count, Unit::Ratio];
-    match units.iter().any(|unit| quantity(value, *unit).is_some()) {
+    match units.iter().any(|unit| parse_quantity(value, *unit).is_some()) {
         true => Ok(()),
         false => Err(format!("`{value}` is neither a number nor a quantity")),
     }
 }
 
 /// Parses a value into the integer representation that metrics of `unit` use.
-pub(crate) fn quantity(value: &str, unit: Unit) -> Option<u64> {
+pub(crate) fn parse_quantity(value: &str, unit: Unit) -> Option<u64> {
     match unit {
         Unit::Time => parse_duration(value).ok().map(host::unit::nanos),
         Unit::Bytes => parse_size(value).ok().map(|s| s.0),
         Unit::Count => value.parse().ok(),
         Unit::Rate => value.parse::<u64>().ok().and_then(|n| n.checked_mul(1000)),
-        Unit::Ratio => thousandths(value),
+        Unit::Ratio => parse_thousandths(value),
     }
 }
 
 /// Parses a decimal into thousandths, so `2.5` is 2500. Rejects more than three decimal places.
-fn thousandths(text: &str) -> Option<u64> {
-    let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
+fn parse_thousandths(text: &str) -> Option<u64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    if !digits(whole) || !digits(part) || part.len() > 3 {
+    if !digits(whole) || !digits(fraction) || fraction.len() > 3 {
         return None;
     }
-    let part = part.parse::<u64>().ok()? * 10_u64.pow(3 - part.len() as u32);
-    whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(part)
+    let fraction = fraction.parse::<u64>().ok()? * 10_u64.pow(3 - fraction.len() as u32);
+    whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(fraction)
 }
 
 #[cfg(test)]
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn each_operator_compares_correctly() {
-        let measures = [Measure { name: "write_p99", value: 100_000_000, unit: Unit::Time }];
-        let holds = |text| Condition::of(text).unwrap().holds(&measures);
+        let metrics = [Measure { name: "write_p99", value: 100_000_000, unit: Unit::Time }];
+        let holds = |text| Condition::parse(text).unwrap().holds(&metrics);
         for text in ["write_p99 >= 100ms", "write_p99>99ms", "write_p99 == 0.1s", "write_p99 < 1s"]
         {
             assert_eq!(holds(text), Ok(true), "{text}");
@@ -104,6 +104,6 @@ mod tests {
             assert_eq!(holds(text), Ok(false), "{text}");
         }
         assert!(holds("write_p99 > 100").unwrap_err().contains("not a valid value in ms"));
-        assert!(Condition::of("1s..2s").is_none());
+        assert!(Condition::parse("1s..2s").is_none());
     }
 }

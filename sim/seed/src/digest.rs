@@ -22,7 +22,7 @@ pub struct Digest {
     checkpoints: Vec<u128>,
     buffer: Vec<u8>,
     window: Range<u64>,
-    seen: Vec<Entry>,
+    recorded: Vec<Entry>,
 }
 
 /// A digest entry in readable form.
@@ -61,15 +61,21 @@ impl Digest {
     }
 
     /// Records the text of the most recently added entry.
-    pub fn tell(&mut self, at: Time, host: &str, text: String) {
+    pub fn record_text(&mut self, at: Time, host: &str, text: String) {
         let number = self.entries - 1;
         let host = host.to_string();
-        self.seen.push(Entry { number, at, host, text, state: self.state });
+        self.recorded.push(Entry { number, at, host, text, state: self.state });
+    }
+
+    /// The released name of [`Self::record_text`].
+    #[doc(hidden)]
+    pub fn tell(&mut self, at: Time, host: &str, text: String) {
+        self.record_text(at, host, text)
     }
 
     /// Removes and returns the entries whose text was recorded.
     pub fn take_entries(&mut self) -> Vec<Entry> {
-        std::mem::take(&mut self.seen)
+        std::mem::take(&mut self.recorded)
     }
 
     /// The number of entries added so far.
@@ -99,7 +105,7 @@ pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
 mod tests {
     use super::*;
 
-    fn of(entries: &[u64]) -> Digest {
+    fn digest_of(entries: &[u64]) -> Digest {
         let mut digest = Digest::default();
         for e in entries {
             digest.add(|b| b.extend_from_slice(&e.to_le_bytes()));
@@ -109,17 +115,17 @@ mod tests {
 
     #[test]
     fn digest_depends_on_order_and_on_every_entry() {
-        assert_ne!(of(&[1, 2]).hex(), of(&[2, 1]).hex());
-        assert_ne!(of(&[1, 3, 3]).hex(), of(&[2, 3, 3]).hex());
-        assert_eq!(of(&[1, 2]).hex(), of(&[1, 2]).hex());
+        assert_ne!(digest_of(&[1, 2]).hex(), digest_of(&[2, 1]).hex());
+        assert_ne!(digest_of(&[1, 3, 3]).hex(), digest_of(&[2, 3, 3]).hex());
+        assert_eq!(digest_of(&[1, 2]).hex(), digest_of(&[1, 2]).hex());
     }
 
     #[test]
     fn two_runs_can_be_bisected() {
         let mut entries: Vec<u64> = (0..5000).collect();
-        let a = of(&entries);
+        let a = digest_of(&entries);
         entries[3000] = 0;
-        let b = of(&entries);
+        let b = digest_of(&entries);
         assert_eq!(first_difference(a.checkpoints(), b.checkpoints()), (2048, 3072));
     }
 }

@@ -63,25 +63,29 @@ pub fn mix(a: u64, b: u64) -> u64 {
 /// A random stream that is rekeyed every virtual millisecond. A sample depends only on its
 /// millisecond and its ordinal within it.
 #[derive(Debug, Default)]
-pub struct Weather {
-    now: Option<(u64, Rng)>,
+pub struct Jitter {
+    current: Option<(u64, Rng)>,
 }
 
-impl Weather {
+impl Jitter {
     /// Returns the next sample of the millisecond that contains `now_ns`.
     pub fn draw(&mut self, draws: &Draws, stream: &str, key: u64, now_ns: u64) -> u64 {
         let ms = now_ns / 1_000_000;
-        match &mut self.now {
+        match &mut self.current {
             Some((at, rng)) if *at == ms => rng.bits(),
             _ => {
                 let mut rng = draws.stream(stream, key, ms);
                 let bits = rng.bits();
-                self.now = Some((ms, rng));
+                self.current = Some((ms, rng));
                 bits
             }
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::Jitter as Weather;
 
 #[cfg(test)]
 mod tests {
@@ -102,8 +106,8 @@ mod tests {
     #[test]
     fn samples_in_one_millisecond_do_not_shift_the_next() {
         let draws = Draws::new(7);
-        let mut few = Weather::default();
-        let mut many = Weather::default();
+        let mut few = Jitter::default();
+        let mut many = Jitter::default();
         few.draw(&draws, "link", 1, 10);
         for _ in 0..5 {
             many.draw(&draws, "link", 1, 10);

@@ -7,7 +7,7 @@
 //! properties must hold within `settle`. If one does not, the verdict names what is missing and on
 //! which hosts.
 
-mod acts;
+mod faults;
 mod phases;
 mod stall;
 
@@ -23,7 +23,7 @@ use crate::branch::Branch;
 use crate::check::FinalFault;
 use crate::event::KernelEvent;
 use crate::fault::Fault;
-use crate::observe::Audience;
+use crate::observe::RunObservers;
 use crate::outcome::{Class, Violation};
 use crate::panics::contained;
 use crate::plan::{Drawn, Fired, Mask};
@@ -32,48 +32,48 @@ use crate::shared::Shared;
 use crate::task::spawn;
 use crate::unsupported;
 use crate::workload::Load;
-use crate::world::{Due, EngineEvent, Sight};
+use crate::world::{EngineEvent, ScheduledEvent, Snapshot};
 use stall::Stall;
 
 /// How often `eventually` checks are polled.
-const ASK_EVERY_NS: Time = 50_000_000;
+const LIVENESS_POLL_NS: Time = 50_000_000;
 /// The minimum interval between evaluations of metric conditions. The interval grows to 1% of the
 /// elapsed load phase, because an evaluation's cost is proportional to the data collected.
-const LOOK_EVERY_NS: Time = 50_000_000;
+const CONDITION_POLL_NS: Time = 50_000_000;
 /// The time limit for workloads with `before`.
-const PREPARE_NS: Time = 3_600_000_000_000;
+const PREPARE_TIMEOUT_NS: Time = 3_600_000_000_000;
 /// How long all nodes stay down after the final fault.
-const DARK_NS: Time = 500_000_000;
+const DOWNTIME_NS: Time = 500_000_000;
 /// How long the run must be idle to count as stalled. A woken task runs within this time, but the
 /// engine may be polled again first.
-const STIRS_WITHIN_NS: Time = 1_000_000;
+const STALL_GRACE_NS: Time = 1_000_000;
 /// The number of engine events between two checks of the run's memory use.
-const MEMORY_STRIDE: u64 = 256;
+const MEMORY_CHECK_STRIDE: u64 = 256;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
-pub(crate) enum PlanLine {
-    Drawn(Drawn),
-    Exact(Fired),
+pub(crate) enum PlanEntry {
+    Sampled(Drawn),
+    Replayed(Fired),
 }
 
 /// Builds the node again with some of its settings overridden.
-pub(crate) type Remake = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
+pub(crate) type Reconfigure = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
 
 /// The engine's configuration for one run.
 pub(crate) struct Setup {
     pub boot: Boot,
-    pub remake: Remake,
-    pub loads: Vec<(Arc<dyn Load>, u64)>,
+    pub reconfigure: Reconfigure,
+    pub workloads: Vec<(Arc<dyn Load>, u64)>,
     /// The numbers of the clients whose workload has `before` and runs in the prepare phase.
-    pub before: BTreeSet<usize>,
-    pub lines: Vec<(PlanLine, Arc<dyn Fault>)>,
+    pub prepare_clients: BTreeSet<usize>,
+    pub plan: Vec<(PlanEntry, Arc<dyn Fault>)>,
     pub boot_ns: Time,
     pub duration_ns: Time,
     /// How long clients keep running after the heal.
     pub recovery_ns: Time,
     pub settle_ns: Time,
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
-    pub reads_back: Option<String>,
+    pub read_back_check: Option<String>,
     pub final_fault: FinalFault,
     pub mask: Arc<Mask>,
     /// `limits.polls` and `limits.memory`.
@@ -86,8 +86,8 @@ pub(crate) struct Setup {
     pub fork_from: usize,
     /// When to take a snapshot of the world's state and end the run. `Time::MAX` means at the run's
     /// natural end.
-    pub look_at: Option<Time>,
-    pub audience: Audience,
+    pub snapshot_at: Option<Time>,
+    pub audience: RunObservers,
 }
 
 /// The engine's part of a run's result.
@@ -95,11 +95,11 @@ pub(crate) struct Setup {
 pub(crate) struct Report {
     pub fired: Vec<(usize, Fired)>,
     /// The plan entries whose target hosts were all down when they fired.
-    pub down: BTreeSet<usize>,
+    pub fired_on_down_hosts: BTreeSet<usize>,
     pub class: Option<Class>,
-    pub sight: Option<Sight>,
+    pub snapshot: Option<Snapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.
-    pub misfit: Option<String>,
+    pub scenario_error: Option<String>,
     /// The first time that clients waited and nothing was scheduled.
     pub stall: Option<Stall>,
     /// Whether the run went through all of its phases.
@@ -125,10 +125,10 @@ enum Stage {
         from: Time,
         until: Time,
     },
-    Dark {
+    Downtime {
         until: Time,
     },
-    Return {
+    Reboot {
         until: Time,
     },
     ReadBack {
@@ -143,19 +143,19 @@ pub(crate) struct Engine {
     stage: Stage,
     phase: &'static str,
     /// When the load phase began.
-    load_from: Time,
+    load_start: Time,
     /// The number of entries in the original plan. Entries for each firing of a repeating fault are
     /// appended after them.
-    planned: usize,
+    plan_len: usize,
     armed: std::ops::Range<usize>,
     active: Vec<(usize, Vec<usize>)>,
     client_tasks: Vec<u64>,
     report: Report,
-    handled: u64,
+    events_handled: u64,
     idle_since: Option<(Time, u64)>,
     /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
     /// because a replay has no conditions.
-    next_look: Time,
+    next_condition_check: Time,
 }
 
 impl Engine {
@@ -170,8 +170,8 @@ impl Engine {
             if let Some(branch) = setup.fork {
                 world.env.scheduler.schedule(branch.at, EngineEvent::Fork);
             }
-            if let Some(at) = setup.look_at.filter(|at| *at < Time::MAX) {
-                world.env.scheduler.schedule(at, EngineEvent::Look);
+            if let Some(at) = setup.snapshot_at.filter(|at| *at < Time::MAX) {
+                world.env.scheduler.schedule(at, EngineEvent::Snapshot);
             }
             world.env.scheduler.schedule(0, EngineEvent::Phase);
             if let Some(at) = setup.until {
@@ -180,59 +180,63 @@ impl Engine {
             world.env.scheduler.enable_alarms();
         }
         let armed = 0..setup.fork_from;
-        let planned = setup.lines.len();
+        let planned = setup.plan.len();
         Engine {
             shared,
             setup,
             stage: Stage::Boot,
             phase: "boot",
-            load_from: 0,
-            planned,
+            load_start: 0,
+            plan_len: planned,
             armed,
             active: Vec::new(),
             client_tasks: Vec::new(),
             report: Report::default(),
-            handled: 0,
+            events_handled: 0,
             idle_since: None,
-            next_look: Time::MAX,
+            next_condition_check: Time::MAX,
         }
     }
 
-    fn handle(&mut self, at: Time, due: Due) {
+    fn handle(&mut self, at: Time, due: ScheduledEvent) {
         let Some(event) = self.shared.world().dispatch(due) else { return };
         match event {
             EngineEvent::Boot { host } => self.boot(host),
             EngineEvent::Panicked { host, text, .. } if unsupported::is_reported_by(&text) => {
                 let name = self.shared.world().env.hosts[host].name().to_string();
-                self.give_up(format!("{name}: {text}"));
+                self.abort(format!("{name}: {text}"));
             }
             EngineEvent::Panicked { host, boot, text } => {
                 self.shared.world().on_panic(host, boot, text)
             }
-            EngineEvent::Fire { line, there } => self.fire(at, line, there),
-            EngineEvent::FaultAgain { line, number } => self.again(at, line, number),
-            EngineEvent::FaultEnd { line } => self.end_line(line),
+            EngineEvent::Fire { plan_entry, trigger_host: event_host } => {
+                self.fire(at, plan_entry, event_host)
+            }
+            EngineEvent::FaultAgain { plan_entry, number } => {
+                self.fire_again(at, plan_entry, number)
+            }
+            EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
             EngineEvent::Phase => self.step(),
             EngineEvent::Fork => self.fork(),
-            EngineEvent::Look => {
-                self.look();
+            EngineEvent::Snapshot => {
+                self.take_snapshot();
                 self.stage = Stage::Over;
             }
         }
     }
 
     /// Takes a snapshot of the world's state for the report.
-    fn look(&mut self) {
+    fn take_snapshot(&mut self) {
         let world = self.shared.world();
         let history = self.shared.history();
-        let said = history.said.as_ref();
-        let sight = world.sight(self.phase, said.unwrap_or(&Default::default()));
-        self.report.sight = Some(sight);
+        let last_events = history.last_events.as_ref();
+        let snapshot = world.snapshot(self.phase, last_events.unwrap_or(&Default::default()));
+        self.report.snapshot = Some(snapshot);
     }
 
     /// Emits the simulator's pending events and drops the futures of discarded tasks.
     fn flush(&mut self) {
-        let (facts, dead) = {
+        let (events, discarded) = {
             let mut world = self.shared.world();
             let env = &mut world.env;
             if env.scheduler.has_discarded() {
@@ -242,10 +246,10 @@ impl Engine {
             }
             (env.outbox.take(), env.scheduler.take_discarded())
         };
-        for (host, fact) in facts {
-            self.shared.emit(&mut self.shared.world(), host, &fact);
+        for (host, event) in events {
+            self.shared.emit(&mut self.shared.world(), host, &event);
         }
-        for future in dead {
+        for future in discarded {
             // A node's `Drop` may panic. Its boot has ended anyway.
             let _ = contained(|| drop(future));
         }
@@ -261,9 +265,9 @@ impl Engine {
         };
         let start = match changes.is_empty() {
             true => self.setup.boot.clone(),
-            false => match (self.setup.remake)(&changes) {
+            false => match (self.setup.reconfigure)(&changes) {
                 Ok(start) => start,
-                Err(why) => return self.give_up(format!("{name}: {why}")),
+                Err(why) => return self.abort(format!("{name}: {why}")),
             },
         };
         self.shared.emit(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
@@ -273,24 +277,29 @@ impl Engine {
             // Called inside the task, so that what it spawns on madsim belongs to this host.
             let node = start(Host::new(Arc::new(backend)), members);
             let error = node.await.err().map(|e| e.to_string());
-            shared.world().env.scheduler.schedule_in(0, Due::Exited { host, boot, error });
+            shared
+                .world()
+                .env
+                .scheduler
+                .schedule_in(0, ScheduledEvent::Exited { host, boot, error });
         };
         self.spawn_root(host, Box::pin(root));
     }
 
     /// Ends the run because of an error in its scenario.
-    fn give_up(&mut self, why: String) {
-        (self.report.misfit, self.stage) = (Some(why), Stage::Over);
+    fn abort(&mut self, why: String) {
+        (self.report.scenario_error, self.stage) = (Some(why), Stage::Over);
     }
 
     /// Fires the planned faults whose metric condition holds, and sets the time of the next
     /// evaluation.
-    fn look_at_measures(&mut self, now: Time) {
-        let waits = self.shared.history().look_at_measures(&mut self.shared.world());
-        let every = LOOK_EVERY_NS.max((now - self.load_from) / 100);
-        self.next_look = if waits == Ok(true) { now + every } else { Time::MAX };
-        if let Err(why) = waits {
-            self.give_up(why);
+    fn check_conditions(&mut self, now: Time) {
+        let any_waiting = self.shared.history().check_conditions(&mut self.shared.world());
+        let interval = CONDITION_POLL_NS.max((now - self.load_start) / 100);
+        self.next_condition_check =
+            if any_waiting == Ok(true) { now + interval } else { Time::MAX };
+        if let Err(why) = any_waiting {
+            self.abort(why);
         }
     }
 
@@ -302,48 +311,52 @@ impl Engine {
 
     /// Detects livelocks, stray panics, exceeded limits and stalls, none of which would end the run
     /// by themselves.
-    fn look_for_trouble(&mut self) {
+    fn run_watchdog(&mut self) {
         let shared = self.shared;
         let mut world = shared.world();
         let now = world.now();
         let polls = world.env.stats.totals().polls;
         let Setup { polls_max, bytes_max, .. } = self.setup;
-        let mut trouble = None;
+        let mut failure = None;
         if let Some(text) = world.env.status.take_livelock() {
-            trouble = Some((Class::Livelock, text));
+            failure = Some((Class::Livelock, text));
         } else if let Some(text) = world.env.status.take_panic() {
-            trouble = Some((Class::Panic, text));
+            failure = Some((Class::Panic, text));
         } else if polls > polls_max {
-            trouble = Some((
+            failure = Some((
                 Class::Time,
                 format!("more than {polls_max} polls; the limit is `limits.polls`"),
             ));
-        } else if self.handled.is_multiple_of(MEMORY_STRIDE) && world.bytes_held() > bytes_max {
+        } else if self.events_handled.is_multiple_of(MEMORY_CHECK_STRIDE)
+            && world.bytes_held() > bytes_max
+        {
             let text = format!(
                 "the run holds {} bytes; `limits.memory` allows {bytes_max}",
                 world.bytes_held()
             );
-            trouble = Some((Class::Memory, text));
+            failure = Some((Class::Memory, text));
         } else if world.env.scheduler.is_idle()
             && self.active.is_empty()
             && world.progress.clients_left() > 0
         {
             match self.idle_since {
-                Some((since, before)) if before == polls && now >= since + STIRS_WITHIN_NS => {
+                Some((since, polls_before))
+                    if polls_before == polls && now >= since + STALL_GRACE_NS =>
+                {
                     let record = || Stall::record(&world, &shared.history(), self.report.class);
                     self.report.stall.get_or_insert_with(record);
                 }
-                Some((_, before)) if before == polls => {}
+                Some((_, polls_before)) if polls_before == polls => {}
                 _ => {
                     self.idle_since = Some((now, polls));
-                    world.env.scheduler.schedule(now + STIRS_WITHIN_NS, EngineEvent::Phase);
+                    world.env.scheduler.schedule(now + STALL_GRACE_NS, EngineEvent::Phase);
                 }
             }
         } else {
             self.idle_since = None;
         }
         drop(world);
-        if let Some((class, text)) = trouble {
+        if let Some((class, text)) = failure {
             // An earlier liveness failure still determines the class.
             self.report.class.get_or_insert(class);
             let violation =
@@ -354,25 +367,25 @@ impl Engine {
     }
 
     /// Handles all due events. Returns the report if the run has ended.
-    pub fn turn(&mut self) -> Option<Box<Report>> {
+    pub fn poll(&mut self) -> Option<Box<Report>> {
         loop {
             let due = self.shared.world().env.scheduler.pop_due();
             let idle = due.is_none();
             if let Some((at, due)) = due {
-                self.handled += 1;
+                self.events_handled += 1;
                 if let Some(reached_ns) = &self.setup.audience.reached_ns {
                     reached_ns.store(at, Ordering::Relaxed);
                 }
                 self.handle(at, due);
-                if at >= self.next_look {
-                    self.look_at_measures(at);
+                if at >= self.next_condition_check {
+                    self.check_conditions(at);
                 }
             }
             self.flush();
-            self.look_for_trouble();
+            self.run_watchdog();
             if self.stage == Stage::Over {
-                if self.setup.look_at == Some(Time::MAX) {
-                    self.look();
+                if self.setup.snapshot_at == Some(Time::MAX) {
+                    self.take_snapshot();
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }

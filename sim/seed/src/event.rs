@@ -2,7 +2,7 @@
 //! requests and responses. Checks see these alongside the nodes' own events. A trigger can wait for
 //! any of them by name.
 
-use host::{Event, Facts, Role, Weight};
+use host::{DigestWriter, Event, Role, Weight};
 
 use crate::Time;
 
@@ -189,7 +189,7 @@ impl Event for KernelEvent {
         }
     }
 
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
             KernelEvent::Booted { boot } => facts.num(u64::from(*boot)),
             KernelEvent::Crashed { tasks } => facts.num(*tasks),
@@ -321,7 +321,7 @@ impl Event for ClientEvent {
         }
     }
 
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 facts.num(*client).num(*op).word(kind).word(key).num(*value)

@@ -15,7 +15,7 @@
 mod direct;
 mod nodes;
 mod per_host;
-mod turn;
+mod poll;
 
 use madsim::runtime::Runtime;
 
@@ -23,7 +23,7 @@ use crate::engine::{Engine, Report};
 use crate::history::History;
 use crate::madsim_clock::FOREVER;
 use crate::panics::contained;
-use crate::ready::{READY, Ready};
+use crate::ready::{READY, RunQueue};
 use crate::shared::Shared;
 use crate::world::World;
 use nodes::{create_node, disable_net_and_fs, kill_tasks};
@@ -65,7 +65,7 @@ pub(crate) fn run(
 /// fires them, which is only possible after the run.
 fn any_madsim_timer(runtime: &Runtime) -> bool {
     fire_all_timers(runtime);
-    READY.with_borrow(Ready::woken_by_madsim)
+    READY.with_borrow(RunQueue::woken_by_madsim)
 }
 
 fn fire_all_timers(runtime: &Runtime) {

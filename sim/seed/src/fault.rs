@@ -6,13 +6,13 @@ mod changes;
 mod clients;
 mod control;
 mod disks;
-mod frames;
 mod hosts;
 mod links;
+mod messages;
 
 pub use changes::Changes;
 pub use control::Control;
-pub use disks::{Damage, Shows, Trouble};
+pub use disks::{Damage, DamageVisibility, IoFaultKind};
 
 /// A kind of fault that a plan can inject.
 pub trait Fault: Send + Sync {
@@ -28,3 +28,9 @@ pub trait Fault: Send + Sync {
         None
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DamageVisibility as Shows;
+#[doc(hidden)]
+pub use self::IoFaultKind as Trouble;

@@ -6,15 +6,17 @@ use std::any::{Any, TypeId};
 use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};
 
-use host::{Event, Facts, Role, Weight};
+use host::{DigestWriter, Event, Role, Weight};
 
 use crate::Time;
-use crate::check::{Check, Conclusion, Excused, Fact, Finding, Hears, Measure, Property, View};
+use crate::check::{
+    Check, Conclusion, EventFilter, Excused, Fact, Finding, Measure, Property, View,
+};
 use crate::condition::Condition;
 use crate::event::{ClientEvent, KernelEvent, OpEnd};
 use crate::evidence::Evidence;
 use crate::mask::Op;
-use crate::observe::Seen;
+use crate::observe::RunActivity;
 use crate::verdict::{Excuse, Line, Violation};
 pub use crate::world::Trigger;
 use crate::world::{EngineEvent, LastEvents, World};
@@ -24,9 +26,9 @@ use crate::world::{EngineEvent, LastEvents, World};
 const LINES_MAX: usize = 200_000;
 /// A subscriber list found at this index or later is moved halfway to the front, so that frequent
 /// events are found quickly.
-const FREQUENT: usize = 4;
+const PROMOTE_FROM_INDEX: usize = 4;
 /// The memory overhead of a trace line in bytes, excluding its text.
-const LINE_BYTES: u64 = 128;
+const LINE_OVERHEAD_BYTES: u64 = 128;
 
 /// How much of a run is recorded in its trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub struct Watch {
     pub(crate) overdue: bool,
     /// Whether the check only collects metrics, and so receives no events while the metrics are
     /// closed.
-    measures_only: bool,
+    metrics_only: bool,
 }
 
 impl Watch {
@@ -70,42 +72,44 @@ impl Watch {
         expected: bool,
         check: Box<dyn Check>,
     ) -> Watch {
-        let measures_only = claim == Property::Measures && !check.hears_whole_run();
-        Watch { text, word, claim, expected, check, failed: false, overdue: false, measures_only }
+        let metrics_only = claim == Property::Measures && !check.observes_whole_run();
+        Watch { text, word, claim, expected, check, failed: false, overdue: false, metrics_only }
     }
 }
 
 /// The clients that are waiting for events.
 #[derive(Default)]
-pub(crate) struct Awaited(Vec<Wait>);
+pub(crate) struct EventWaiters(Vec<EventWaiter>);
 
 /// One client's wait for any of a set of event names.
-struct Wait {
-    words: &'static [&'static str],
-    came: bool,
+struct EventWaiter {
+    event_names: &'static [&'static str],
+    has_occurred: bool,
     waker: Option<Waker>,
 }
 
-impl Awaited {
+impl EventWaiters {
     /// Registers a wait for any of the named events, and returns its index for `poll`.
-    pub(crate) fn begin(&mut self, words: &'static [&'static str]) -> usize {
-        self.0.push(Wait { words, came: false, waker: None });
+    pub(crate) fn register(&mut self, event_names: &'static [&'static str]) -> usize {
+        self.0.push(EventWaiter { event_names, has_occurred: false, waker: None });
         self.0.len() - 1
     }
 
     /// Returns `Ready` once one of the events has occurred since the wait was registered.
-    pub(crate) fn poll(&mut self, place: usize, cx: &Context<'_>) -> Poll<()> {
-        let wait = &mut self.0[place];
-        if wait.came {
+    pub(crate) fn poll(&mut self, index: usize, cx: &Context<'_>) -> Poll<()> {
+        let wait = &mut self.0[index];
+        if wait.has_occurred {
             return Poll::Ready(());
         }
         wait.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
-    fn note(&mut self, word: &str) {
-        for wait in self.0.iter_mut().filter(|w| !w.came && w.words.contains(&word)) {
-            wait.came = true;
+    fn notify(&mut self, event_name: &str) {
+        for wait in
+            self.0.iter_mut().filter(|w| !w.has_occurred && w.event_names.contains(&event_name))
+        {
+            wait.has_occurred = true;
             if let Some(waker) = wait.waker.take() {
                 waker.wake();
             }
@@ -115,9 +119,9 @@ impl Awaited {
 
 /// The checks that subscribe to events of one type and name, as ascending indices into
 /// `History::watches`.
-struct Hearers {
-    word: &'static str,
-    of: TypeId,
+struct Subscribers {
+    event_name: &'static str,
+    event_type: TypeId,
     watches: Vec<usize>,
 }
 
@@ -126,9 +130,9 @@ struct Hearers {
 pub struct History {
     pub(crate) watches: Vec<Watch>,
     /// The subscriber lists, with the most frequent events first.
-    hearers: Vec<Hearers>,
+    subscribers: Vec<Subscribers>,
     pub(crate) triggers: Vec<Trigger>,
-    pub(crate) awaited: Awaited,
+    pub(crate) waiters: EventWaiters,
     /// The triggers whose event has occurred, as (plan entry, host, delay).
     pub(crate) due: Vec<(usize, usize, Time)>,
     pub(crate) roles: Vec<Option<Role>>,
@@ -139,9 +143,9 @@ pub struct History {
     pub(crate) had_leader: bool,
     pub(crate) violations: Vec<Violation>,
     /// The index in `violations` of the first unexpected violation.
-    pub(crate) unsafe_at: Option<usize>,
+    pub(crate) first_unexpected: Option<usize>,
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
-    pub(crate) asked: Vec<Op>,
+    pub(crate) invoked_ops: Vec<Op>,
     pub(crate) trace: Vec<Line>,
     level: Trace,
     /// Whether the plan's triggers are active, which they are during the load phase.
@@ -152,13 +156,13 @@ pub struct History {
     /// excluded from metrics.
     pub(crate) preparing: bool,
     pub(crate) acks: u64,
-    pub(crate) measures: Vec<Measure>,
-    overlay: BTreeSet<usize>,
+    pub(crate) metrics: Vec<Measure>,
+    stalled_hosts: BTreeSet<usize>,
     /// The name of the `sometimes` check whose first occurrence is recorded in `reached_at`.
-    pub(crate) reach: Option<String>,
+    pub(crate) target_check: Option<String>,
     pub(crate) reached_at: Option<Time>,
     /// Each host's last event of each name. Recorded only if a snapshot was requested.
-    pub(crate) said: Option<LastEvents>,
+    pub(crate) last_events: Option<LastEvents>,
 }
 
 impl History {
@@ -178,105 +182,105 @@ impl History {
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
         let boot = world.env.hosts[host].boot();
-        let word = event.word();
-        let kept = world.env.digest.add(|buffer| {
-            let mut facts = Facts::new(buffer);
-            facts.num(now).num(host as u64).num(u64::from(boot)).word(word);
-            event.facts(&mut facts);
+        let event_name = event.word();
+        let keep_text = world.env.digest.add(|buffer| {
+            let mut fields = DigestWriter::new(buffer);
+            fields.num(now).num(host as u64).num(u64::from(boot)).word(event_name);
+            event.facts(&mut fields);
         });
-        if kept {
+        if keep_text {
             let text = format!("{}  {}", event.source(), event.text());
-            world.env.digest.tell(now, world.env.hosts[host].name(), text);
+            world.env.digest.record_text(now, world.env.hosts[host].name(), text);
         }
-        if let Some(said) = &mut self.said {
-            let what = (host, event.source(), word);
-            said.insert(what, (now, format!("{event:?}")));
+        if let Some(last_events) = &mut self.last_events {
+            let key = (host, event.source(), event_name);
+            last_events.insert(key, (now, format!("{event:?}")));
         }
         if let Some(role) = event.role() {
             self.roles[host] = Some(role);
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
         }
-        self.note_kernel(host, event);
-        self.trigger(host, word);
-        self.awaited.note(word);
-        self.write_line(world, host, now, event);
-        world.env.show(|| Seen::Event { by: world.env.actor(host), event });
+        self.track_builtin_event(host, event);
+        self.match_triggers(host, event_name);
+        self.waiters.notify(event_name);
+        self.write_trace_line(world, host, now, event);
+        world.env.notify_observer(|| RunActivity::Event { by: world.env.actor(host), event });
         let fact = Fact { at: now, host, boot, event };
         let view = View { world, roles: &self.roles };
-        let mut found: Vec<(String, Finding, bool)> = Vec::new();
-        let seeks = self.reach.is_some() && self.reached_at.is_none();
-        let hearers = hearers(&mut self.hearers, &self.watches, (event, word));
-        let measured = self.measuring && (!self.preparing || world.env.hosts.is_node(host));
-        for watch in hearers {
+        let mut findings: Vec<(String, Finding, bool)> = Vec::new();
+        let seeks_target = self.target_check.is_some() && self.reached_at.is_none();
+        let subscribed = subscribers_of(&mut self.subscribers, &self.watches, (event, event_name));
+        let is_measured = self.measuring && (!self.preparing || world.env.hosts.is_node(host));
+        for watch in subscribed {
             let watch = &mut self.watches[*watch];
-            if watch.failed || (watch.measures_only && !measured) {
+            if watch.failed || (watch.metrics_only && !is_measured) {
                 continue;
             }
             let observed = watch.check.observe(&fact, &view);
-            if seeks
+            if seeks_target
                 && self.reached_at.is_none()
-                && self.reach.as_ref().is_some_and(|word| *word == watch.word)
+                && self.target_check.as_ref().is_some_and(|event_name| *event_name == watch.word)
                 && watch.check.count() > 0
             {
                 self.reached_at = Some(now);
             }
             if let Err(finding) = observed {
                 watch.failed = true;
-                found.push((watch.word.clone(), finding, watch.expected));
+                findings.push((watch.word.clone(), finding, watch.expected));
             }
         }
-        if found.is_empty() {
+        if findings.is_empty() {
             return;
         }
-        for (check, finding, expected) in found {
-            world.env.show(|| Seen::Violated);
+        for (check, finding, expected) in findings {
+            world.env.notify_observer(|| RunActivity::Violated);
             if !expected {
                 world.env.status.stop();
             }
-            self.violated(violation(world, check, now, finding), expected);
+            self.add_violation(violation(world, check, now, finding), expected);
         }
     }
 
-    fn note_kernel(&mut self, host: usize, event: &dyn Event) {
+    fn track_builtin_event(&mut self, host: usize, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpEnd::Ok, .. }) if !self.preparing => self.acks += 1,
             Some(ClientEvent::Invoked { client, op, .. }) if self.level == Trace::Ops => {
-                self.asked.push((*client, *op));
+                self.invoked_ops.push((*client, *op));
             }
             _ => {}
         }
         match any.downcast_ref() {
             Some(KernelEvent::Paused | KernelEvent::DiskStalled) => {
-                self.overlay.insert(host);
+                self.stalled_hosts.insert(host);
             }
             Some(KernelEvent::Resumed { .. } | KernelEvent::DiskGoesOn { .. }) => {
-                self.overlay.remove(&host);
+                self.stalled_hosts.remove(&host);
             }
             Some(
                 KernelEvent::Crashed { .. }
                 | KernelEvent::OutOfMemory { .. }
                 | KernelEvent::PowerLost { .. },
             ) => {
-                self.overlay.remove(&host);
+                self.stalled_hosts.remove(&host);
             }
             _ => {}
         }
     }
 
-    fn trigger(&mut self, host: usize, word: &str) {
+    fn match_triggers(&mut self, host: usize, event_name: &str) {
         if !self.armed {
             return;
         }
         for trigger in &mut self.triggers {
-            if trigger.hears(host, word) {
+            if trigger.on_event(host, event_name) {
                 self.due.push((trigger.line, host, trigger.after));
             }
         }
     }
 
-    fn write_line(&mut self, world: &mut World, host: usize, at: Time, event: &dyn Event) {
+    fn write_trace_line(&mut self, world: &mut World, host: usize, at: Time, event: &dyn Event) {
         tracing::debug!(
             target: "wavetank",
             host = world.env.hosts[host].name(),
@@ -285,25 +289,26 @@ impl History {
             "{}",
             event.text()
         );
-        let asked = matches!(self.level, Trace::Short | Trace::Full);
+        let is_tracing = matches!(self.level, Trace::Short | Trace::Full);
         let wanted = match self.level {
             Trace::Full => true,
-            _ => (asked || world.env.observation.is_on()) && event.weight() >= Weight::Detail,
+            _ => (is_tracing || world.env.observation.is_on()) && event.weight() >= Weight::Detail,
         };
         if !wanted {
             return;
         }
         if self.trace.len() >= LINES_MAX {
-            thin(&mut self.trace);
+            compact_trace(&mut self.trace);
         }
-        let still = |h: usize| self.overlay.contains(&h) || world.env.hosts[h].is_collecting();
+        let is_stalled =
+            |h: usize| self.stalled_hosts.contains(&h) || world.env.hosts[h].is_collecting();
         let mark = |h: usize| match self.roles[h] {
-            Some(role) if role.mark != '#' && still(h) => '~',
+            Some(role) if role.mark != '#' && is_stalled(h) => '~',
             Some(role) => role.mark,
             None => ' ',
         };
-        if asked {
-            world.env.stats.count_trace_bytes(event.text().len() as u64 + LINE_BYTES);
+        if is_tracing {
+            world.env.stats.count_trace_bytes(event.text().len() as u64 + LINE_OVERHEAD_BYTES);
         }
         self.trace.push(Line {
             at,
@@ -320,11 +325,11 @@ impl History {
     /// decide.
     pub fn conclude(&mut self, world: &World) -> Vec<String> {
         let mut undecided = Vec::new();
-        if self.unsafe_at.is_some() {
+        if self.first_unexpected.is_some() {
             return undecided;
         }
         let view = View { world, roles: &self.roles };
-        let mut found = Vec::new();
+        let mut violations = Vec::new();
         for watch in self.watches.iter_mut().filter(|w| !w.failed) {
             match watch.check.conclude(&view) {
                 Conclusion::Holds => {}
@@ -332,12 +337,12 @@ impl History {
                 Conclusion::Violated(finding) => {
                     watch.failed = true;
                     let word = watch.word.clone();
-                    found.push((violation(world, word, world.now(), finding), watch.expected));
+                    violations.push((violation(world, word, world.now(), finding), watch.expected));
                 }
             }
         }
-        for (violation, expected) in found {
-            self.violated(violation, expected);
+        for (violation, expected) in violations {
+            self.add_violation(violation, expected);
         }
         undecided
     }
@@ -361,7 +366,7 @@ impl History {
             }
             all.merge(evidence);
             let can_fail = matches!(watch.claim, Property::Always | Property::Eventually);
-            if can_fail && !self.heard_its_subject(index) {
+            if can_fail && !self.was_exercised(index) {
                 all.not_exercised.push(watch.word.clone());
             }
         }
@@ -370,16 +375,18 @@ impl History {
 
     /// Whether a check received any event that it tests. `KernelEvent`s do not count, unless the
     /// check subscribes to nothing else.
-    fn heard_its_subject(&self, watch: usize) -> bool {
+    fn was_exercised(&self, watch: usize) -> bool {
         let kernel = TypeId::of::<KernelEvent>();
-        let Hears::Only(types) = self.watches[watch].check.hears() else { return true };
-        let mut subjects = types.iter().filter(|of| **of != kernel).peekable();
-        subjects.peek().is_none() || subjects.any(|of| self.hearers.iter().any(|h| h.of == *of))
+        let EventFilter::Only(types) = self.watches[watch].check.hears() else { return true };
+        let mut subjects = types.iter().filter(|event_type| **event_type != kernel).peekable();
+        subjects.peek().is_none()
+            || subjects
+                .any(|event_type| self.subscribers.iter().any(|h| h.event_type == *event_type))
     }
 
-    fn violated(&mut self, violation: Violation, expected: bool) {
+    fn add_violation(&mut self, violation: Violation, expected: bool) {
         if !expected {
-            self.unsafe_at.get_or_insert(self.violations.len());
+            self.first_unexpected.get_or_insert(self.violations.len());
         }
         self.violations.push(violation);
     }
@@ -388,7 +395,7 @@ impl History {
     /// moved to the front.
     pub fn violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
-        if let Some(at) = self.unsafe_at {
+        if let Some(at) = self.first_unexpected {
             all[..=at].rotate_right(1);
         }
         all
@@ -396,71 +403,74 @@ impl History {
 
     /// Returns the cases that checks tolerated because of faults.
     pub fn excused(&self) -> Vec<Excuse> {
-        let one = |watch: &Watch| {
+        let excuse_of = |watch: &Watch| {
             let Excused { count, text, .. } = watch.check.excused().filter(|e| e.count > 0)?;
             Some(Excuse { check: watch.word.clone(), count, text })
         };
-        self.watches.iter().filter_map(one).collect()
+        self.watches.iter().filter_map(excuse_of).collect()
     }
 
     /// The number of checks that could have failed the run: the `always` and `eventually` ones.
     pub fn claims(&self) -> u64 {
-        let claims = [Property::Always, Property::Eventually];
-        self.watches.iter().filter(|w| claims.contains(&w.claim)).count() as u64
+        let can_fail = [Property::Always, Property::Eventually];
+        self.watches.iter().filter(|w| can_fail.contains(&w.claim)).count() as u64
     }
 
     /// Fires the planned faults whose metric condition holds now. Returns whether any others are
     /// still waiting for their condition.
-    pub(crate) fn look_at_measures(&mut self, world: &mut World) -> Result<bool, String> {
-        let waits = |t: &Trigger| t.left > 0 && Condition::of(&t.word).is_some();
-        if !self.armed || !self.triggers.iter().any(waits) {
+    pub(crate) fn check_conditions(&mut self, world: &mut World) -> Result<bool, String> {
+        let is_waiting = |t: &Trigger| t.left > 0 && Condition::parse(&t.word).is_some();
+        if !self.armed || !self.triggers.iter().any(is_waiting) {
             return Ok(false);
         }
         let view = View { world, roles: &self.roles };
-        let measures: Vec<_> = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
-        for trigger in self.triggers.iter_mut().filter(|t| waits(t)) {
-            let holds = Condition::of(&trigger.word).map_or(Ok(false), |c| c.holds(&measures));
+        let metrics: Vec<_> = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        for trigger in self.triggers.iter_mut().filter(|t| is_waiting(t)) {
+            let holds = Condition::parse(&trigger.word).map_or(Ok(false), |c| c.holds(&metrics));
             if holds.map_err(|why| format!("when = \"{}\": {why}", trigger.word))? {
                 trigger.left = 0;
                 let at = world.now() + trigger.after;
-                world
-                    .env
-                    .scheduler
-                    .schedule(at, EngineEvent::Fire { line: trigger.line, there: None });
+                world.env.scheduler.schedule(
+                    at,
+                    EngineEvent::Fire { plan_entry: trigger.line, trigger_host: None },
+                );
             }
         }
-        Ok(self.triggers.iter().any(waits))
+        Ok(self.triggers.iter().any(is_waiting))
     }
 
     /// Finalises the metrics. Later events, such as those of the final fault, do not affect them.
     pub fn close_measures(&mut self, world: &World) {
         self.measuring = false;
         let view = View { world, roles: &self.roles };
-        self.measures = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        self.metrics = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
     }
 }
 
 /// Returns the checks that subscribe to this event. The list is computed once per event name and
 /// cached.
-fn hearers<'a>(
-    known: &'a mut Vec<Hearers>,
+fn subscribers_of<'a>(
+    cache: &'a mut Vec<Subscribers>,
     watches: &[Watch],
-    (event, word): (&dyn Event, &'static str),
+    (event, event_name): (&dyn Event, &'static str),
 ) -> &'a [usize] {
-    let of = (event as &dyn Any).type_id();
+    let event_type = (event as &dyn Any).type_id();
     // Names are compared by address. A name stored at two addresses merely gets two cache entries.
-    let found = known.iter().position(|known| std::ptr::eq(known.word, word) && known.of == of);
-    let at = found.unwrap_or_else(|| {
-        let hears = |check: &dyn Check| check.hears().covers(of) && !check.ignores(event);
-        let watches = (0..watches.len()).filter(|at| hears(&*watches[*at].check)).collect();
-        known.push(Hearers { word, of, watches });
-        known.len() - 1
+    let found = cache.iter().position(|cache| {
+        std::ptr::eq(cache.event_name, event_name) && cache.event_type == event_type
     });
-    if at < FREQUENT {
-        return &known[at].watches;
+    let at = found.unwrap_or_else(|| {
+        let subscribes =
+            |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
+        let watches = (0..watches.len()).filter(|at| subscribes(&*watches[*at].check)).collect();
+        cache.push(Subscribers { event_name, event_type, watches });
+        cache.len() - 1
+    });
+    if at < PROMOTE_FROM_INDEX {
+        return &cache[at].watches;
     }
-    known.swap(at / 2, at);
-    &known[at / 2].watches
+    cache.swap(at / 2, at);
+    &cache[at / 2].watches
 }
 
 fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Violation {
@@ -470,7 +480,7 @@ fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Vio
 
 /// Frees space in a full trace. The end of a run matters more than its start, so the first half
 /// keeps only its timeline events, and loses those too if they are too many.
-fn thin(trace: &mut Vec<Line>) {
+fn compact_trace(trace: &mut Vec<Line>) {
     let half = trace.len() / 2;
     let mut at = 0;
     trace.retain(|line| {
@@ -497,16 +507,16 @@ mod tests {
             weight,
             marks: Vec::new(),
         };
-        let every = |story: u64| -> Vec<Line> {
-            let weight = |at| if at % story == 0 { Weight::Story } else { Weight::Fine };
+        let trace_with = |timeline_stride: u64| -> Vec<Line> {
+            let weight = |at| if at % timeline_stride == 0 { Weight::Story } else { Weight::Fine };
             (0..100).map(|at| line(at, weight(at))).collect()
         };
-        let thinned = |mut trace: Vec<Line>| -> Vec<u64> {
-            thin(&mut trace);
+        let compacted = |mut trace: Vec<Line>| -> Vec<u64> {
+            compact_trace(&mut trace);
             trace.iter().map(|line| line.at).collect()
         };
-        assert_eq!(thinned(every(20)), [vec![0, 20, 40], (50..100).collect()].concat());
+        assert_eq!(compacted(trace_with(20)), [vec![0, 20, 40], (50..100).collect()].concat());
         // If every line is a timeline event, the first half is dropped entirely.
-        assert_eq!(thinned(every(1)), (50..100).collect::<Vec<_>>());
+        assert_eq!(compacted(trace_with(1)), (50..100).collect::<Vec<_>>());
     }
 }

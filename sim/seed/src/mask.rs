@@ -47,7 +47,9 @@ impl Mask {
             }
             let list = ranges.entry(client).or_default();
             match (list.last_mut(), last) {
-                (Some(range), Some((before, _))) if before == client => range.1 = number,
+                (Some(range), Some((previous_client, _))) if previous_client == client => {
+                    range.1 = number
+                }
                 _ => list.push((number, number)),
             }
             last = Some(op);
@@ -57,30 +59,30 @@ impl Mask {
 
     /// Whether the mask skips this operation.
     pub fn skips(&self, client: u64, op: u64) -> bool {
-        let named = |ranges: &Ranges| {
+        let is_listed = |ranges: &Ranges| {
             ranges
                 .get(&client)
                 .is_some_and(|list| list.iter().any(|(a, b)| (*a..=*b).contains(&op)))
         };
         match self {
-            Mask::Skips(ranges) => named(ranges),
-            Mask::Keeps(ranges) => !named(ranges),
+            Mask::Skips(ranges) => is_listed(ranges),
+            Mask::Keeps(ranges) => !is_listed(ranges),
         }
     }
 
     /// Formats the mask as the TOML tables of an artifact, with a newline before each table.
     pub(crate) fn show(&self) -> String {
-        let (word, ranges) = match self {
+        let (table_name, ranges) = match self {
             Mask::Skips(ranges) => ("skip", ranges),
             Mask::Keeps(ranges) => ("keep", ranges),
         };
-        let one = |(a, b): &(u64, u64)| match a == b {
+        let format_range = |(a, b): &(u64, u64)| match a == b {
             true => format!("\"{a}\""),
             false => format!("\"{a}..{b}\""),
         };
         let table = |(client, list): (&u64, &Vec<(u64, u64)>)| {
-            let ops: Vec<String> = list.iter().map(one).collect();
-            format!("\n[[{word}]]\nclient = {client}\nops = [{}]\n", ops.join(", "))
+            let ops: Vec<String> = list.iter().map(format_range).collect();
+            format!("\n[[{table_name}]]\nclient = {client}\nops = [{}]\n", ops.join(", "))
         };
         match self {
             // A mask that keeps nothing still needs a table, or it would be read as skipping
@@ -92,14 +94,14 @@ impl Mask {
 
     /// Reads the tables `[[skip]]` or `[[keep]]` of an artifact.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Mask {
-        let [skips, keeps] = ["skip", "keep"].map(|word| {
+        let [skips, keeps] = ["skip", "keep"].map(|table_name| {
             let mut ranges = Ranges::new();
-            let count = reader.doc.count(word);
+            let count = reader.doc.count(table_name);
             for i in 0..count {
-                read_table(reader, word, i, &mut ranges);
+                read_table(reader, table_name, i, &mut ranges);
             }
             if count == 0 {
-                reader.expect("", word);
+                reader.expect("", table_name);
             }
             (count, ranges)
         });
@@ -111,12 +113,12 @@ impl Mask {
     }
 }
 
-fn read_table(reader: &mut Reader<'_>, word: &str, i: usize, ranges: &mut Ranges) {
-    let section = format!("{word}.{i}");
-    let before = reader.problems.len();
+fn read_table(reader: &mut Reader<'_>, table_name: &str, i: usize, ranges: &mut Ranges) {
+    let section = format!("{table_name}.{i}");
+    let problems_before = reader.problems.len();
     let client = reader.one(&section, "client").and_then(|text| text.parse::<u64>().ok());
-    let one = reader.one(&section, "op");
-    let texts: Vec<String> = one.into_iter().chain(reader.many(&section, "ops")).collect();
+    let single_op = reader.one(&section, "op");
+    let texts: Vec<String> = single_op.into_iter().chain(reader.many(&section, "ops")).collect();
     let mut list = Vec::new();
     for text in &texts {
         let (a, b) = text.split_once("..").unwrap_or((text, text));
@@ -135,11 +137,11 @@ fn read_table(reader: &mut Reader<'_>, word: &str, i: usize, ranges: &mut Ranges
             }
         }
     }
-    let (true, Some(client)) = (reader.problems.len() == before, client) else {
-        if reader.problems.len() == before {
+    let (true, Some(client)) = (reader.problems.len() == problems_before, client) else {
+        if reader.problems.len() == problems_before {
             reader.problem(
                 &section,
-                format!("a `[[{word}]]` table needs `client` and `op` as numbers"),
+                format!("a `[[{table_name}]]` table needs `client` and `op` as numbers"),
             );
         }
         return;

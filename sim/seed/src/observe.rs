@@ -14,7 +14,7 @@ use crate::Time;
 
 /// Optional hooks that monitor a run while it executes.
 #[derive(Clone, Default)]
-pub struct Audience {
+pub struct RunObservers {
     /// Updated with the run's current virtual time, for another thread to read.
     pub reached_ns: Option<Arc<AtomicU64>>,
     /// Receives all activity of the run. With an observer, the outcome has a short trace even if
@@ -29,7 +29,7 @@ pub trait Observer: Send {
     /// are clients.
     fn begin(&mut self, hosts: &[&str], nodes: usize);
     /// Called for each activity. `at_ns` never decreases.
-    fn see(&mut self, at_ns: Time, seen: &Seen<'_>);
+    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>);
 }
 
 /// The reason why a task is running. A task passes its cause to the tasks that it wakes or spawns
@@ -85,7 +85,7 @@ pub enum Busy {
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 #[non_exhaustive]
-pub enum Seen<'a> {
+pub enum RunActivity<'a> {
     /// An event was recorded.
     Event { by: Actor, event: &'a dyn Event },
     /// The most recently reported event violates a check.
@@ -101,3 +101,9 @@ pub enum Seen<'a> {
     /// The work or fsync with this ticket finished, or its task stopped waiting for it.
     Ended { host: usize, ticket: u64 },
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::RunActivity as Seen;
+#[doc(hidden)]
+pub use self::RunObservers as Audience;

@@ -12,7 +12,7 @@ use crate::digest::Entry;
 use crate::evidence::Evidence;
 use crate::plan::{Drawn, Fired, Op, Plan};
 pub use crate::verdict::{Class, Excuse, Line, Verdict, Violation, Why, exit};
-use crate::world::Sight;
+use crate::world::Snapshot;
 
 /// Counters for one kind of fault in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct FaultTally {
 
 /// A planned fault that had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Idle {
+pub struct IneffectiveFault {
     /// The name of the fault.
     pub kind: String,
     /// The hosts that it fired on. Empty if it did not fire.
@@ -46,7 +46,7 @@ pub struct Idle {
 
 /// The result of evaluating one entry of `shows.symptoms`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SymptomSeen {
+pub struct SymptomResult {
     /// The symptom as written in the scenario.
     pub symptom: String,
     /// The measured value, formatted for display.
@@ -98,11 +98,11 @@ pub struct Outcome {
     /// The counters for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// The planned faults that had no effect.
-    pub idle: Vec<Idle>,
+    pub idle: Vec<IneffectiveFault>,
     /// The number of checks that could have failed the run (`always` and `eventually`).
     pub watched: u64,
     /// Each expected symptom and whether it occurred.
-    pub shown: Vec<SymptomSeen>,
+    pub shown: Vec<SymptomResult>,
     /// The planned faults, as sampled before the run.
     pub drawn: Vec<Drawn>,
     /// The faults as they fired. A fault whose selector matched no host has an empty `hosts`.
@@ -121,7 +121,7 @@ pub struct Outcome {
     /// The digest entries selected by `Options::window`.
     pub entries: Vec<Entry>,
     /// A snapshot of the cluster at the time `Options::look_at`.
-    pub sight: Option<Sight>,
+    pub sight: Option<Snapshot>,
 }
 
 impl Outcome {
@@ -189,3 +189,9 @@ pub struct Examined {
     /// The evidence for the verdict.
     pub evidence: Evidence,
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::IneffectiveFault as Idle;
+#[doc(hidden)]
+pub use self::SymptomResult as SymptomSeen;

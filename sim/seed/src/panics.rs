@@ -37,9 +37,9 @@ thread_local! {
 pub(crate) fn contain_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let before = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| match RUNNING.get() {
-            Running::Simulator => before(info),
+            Running::Simulator => previous_hook(info),
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
                 announce_abort()
             }

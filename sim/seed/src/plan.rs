@@ -36,7 +36,7 @@ use crate::draw::Draws;
 pub use crate::mask::{Mask, Op};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
-pub use crate::world::{EACH, Each};
+pub use crate::world::{EACH, Recurrence};
 
 /// Selects the hosts that a fault targets (the `on` key).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,8 +157,8 @@ host::settings! {
     }
 }
 
-fn counts(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
-    let one = |s: &str| {
+fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
+    let parse_count = |s: &str| {
         let n: u64 =
             s.trim().parse().map_err(|_| format!("`{}` is not a whole number", s.trim()))?;
         if n < low || n > high {
@@ -167,8 +167,8 @@ fn counts(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
         Ok(n)
     };
     let (a, b) = match text.split_once("..") {
-        Some((a, b)) => (one(a)?, one(b)?),
-        None => (one(text)?, one(text)?),
+        Some((a, b)) => (parse_count(a)?, parse_count(b)?),
+        None => (parse_count(text)?, parse_count(text)?),
     };
     if a > b {
         Err(format!("range `{text}` starts after it ends; write LOW..HIGH"))
@@ -188,9 +188,9 @@ impl FaultSpec {
         swarm: &Swarm,
     ) -> Option<Self> {
         let section = format!("fault.{i}");
-        let before = reader.problems.len();
+        let problems_before = reader.problems.len();
         let mut head: FaultHead = reader.settings(&section, "");
-        let Some(word) = registry.fault(&head.kind.0) else {
+        let Some(definition) = registry.fault(&head.kind.0) else {
             let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
             reader.problem(
                 &format!("{section}.kind"),
@@ -200,32 +200,34 @@ impl FaultSpec {
             return None;
         };
         let key = format!("{section}.on");
-        let unsaid = reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
-        let usual = word.make(&Params::new()).ok().and_then(|fault| fault.usually_on());
-        if let Some((unsaid, usual)) = unsaid.zip(usual) {
-            (unsaid.value, head.on.0) = (usual.to_string(), usual.to_string());
+        let defaulted =
+            reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
+        let default_target =
+            definition.make(&Params::new()).ok().and_then(|fault| fault.usually_on());
+        if let Some((defaulted, default_target)) = defaulted.zip(default_target) {
+            (defaulted.value, head.on.0) = (default_target.to_string(), default_target.to_string());
         }
         let mut on = Selector::parse(&head.on.0, nodes)
             .map_err(|why| reader.problem(&format!("{section}.on"), why));
-        let times = counts(&head.times.0, 1, 1000)
+        let times = parse_count_range(&head.times.0, 1, 1000)
             .map_err(|why| reader.problem(&format!("{section}.times"), why));
         let lasts = Lasts::parse(&head.lasts.0, swarm)
             .map_err(|why| reader.problem(&format!("{section}.lasts"), why));
         let when = WhenSpec::read(reader, registry, &section, nodes);
         let mut given = Params::new();
-        let (sides, plain): (Vec<Field>, Vec<Field>) =
-            word.fields.iter().cloned().partition(|field| field.kind == Between::KIND);
-        reader.fields(&section, "", &plain, &mut |name, text| {
+        let (group_fields, plain_fields): (Vec<Field>, Vec<Field>) =
+            definition.fields.iter().cloned().partition(|field| field.kind == Between::KIND);
+        reader.fields(&section, "", &plain_fields, &mut |name, text| {
             given.insert(name.to_string(), text.to_string());
-            params::check(word, name, text)
+            params::check(definition, name, text)
         });
-        for field in sides {
+        for field in group_fields {
             if let Some(between) = Between::read(reader, &section, field.name, nodes) {
                 given.insert(field.name.to_string(), between.show());
                 on = Ok(Selector::Named(between.0.concat()));
             }
         }
-        if reader.problems.len() > before {
+        if reader.problems.len() > problems_before {
             return None;
         }
         let when = when?;
@@ -249,25 +251,25 @@ impl FaultSpec {
 
     /// Samples the planned faults of this entry and appends them to `out`. `index` is the entry's
     /// position in the scenario.
-    fn draw(&self, draws: &Draws, swarm: &Swarm, line: u64, out: &mut Vec<Drawn>) {
-        let mut rng = draws.stream("plan", line, 0);
+    fn draw(&self, draws: &Draws, swarm: &Swarm, index: u64, out: &mut Vec<Drawn>) {
+        let mut rng = draws.stream("plan", index, 0);
         if swarm.is_off(draws, &self.kind) || !rng.chance(self.chance.0) {
             return;
         }
         let times = rng.between(self.times.0, self.times.1);
-        let lines = if self.when.is_each() { 1 } else { times };
-        for n in 1..=lines {
-            let mut rng = draws.stream("plan", line, n);
+        let count = if self.when.is_each() { 1 } else { times };
+        for n in 1..=count {
+            let mut rng = draws.stream("plan", index, n);
             let params = &self.params;
             let params =
                 params.iter().map(|(k, v)| (k.clone(), params::draw(&mut rng, v))).collect();
             let when = match &self.when {
-                WhenSpec::At(span) => When::At(within(&mut rng, *span)),
+                WhenSpec::At(span) => When::At(sample_span(&mut rng, *span)),
                 WhenSpec::Event { word, on, nth, after } => When::Event {
                     word: word.clone(),
                     on: on.clone(),
                     nth: rng.between(nth.0, nth.1),
-                    after: within(&mut rng, *after),
+                    after: sample_span(&mut rng, *after),
                 },
             };
             let kind = self.kind.clone();
@@ -275,16 +277,16 @@ impl FaultSpec {
             let lasts = self.lasts.draw(&mut rng, swarm);
             let each = match &self.when {
                 WhenSpec::Event { nth: (EACH, _), after, .. } => {
-                    Some(Each { times, after: (nanos(after.min), nanos(after.max)) })
+                    Some(Recurrence { times, after: (nanos(after.min), nanos(after.max)) })
                 }
                 _ => None,
             };
-            out.push(Drawn { kind, params, on, when, lasts, origin: (line, n), each });
+            out.push(Drawn { kind, params, on, when, lasts, origin: (index, n), each });
         }
     }
 }
 
-fn within(rng: &mut Rng, span: Span) -> Time {
+fn sample_span(rng: &mut Rng, span: Span) -> Time {
     rng.between(nanos(span.min), nanos(span.max))
 }
 
@@ -312,7 +314,7 @@ impl When {
         let time = |ns: Time| format!("{} ms", host::unit::millis(ns));
         match self {
             When::At(ns) => format!("load + {}", time(*ns)),
-            When::Event { word, .. } if Condition::of(word).is_some() => word.clone(),
+            When::Event { word, .. } if Condition::parse(word).is_some() => word.clone(),
             When::Event { word, on, nth, after } => {
                 let on = on.as_ref().map_or(String::new(), |host| format!(" on {host}"));
                 match *nth {
@@ -341,17 +343,17 @@ pub struct Drawn {
     /// fault's random streams.
     pub origin: (u64, u64),
     /// The limit and delay range, if the fault fires at every occurrence of its event.
-    pub each: Option<Each>,
+    pub each: Option<Recurrence>,
 }
 
 impl Drawn {
     /// Returns the single planned fault for occurrence `n` of an `nth = "each"` trigger.
-    pub(crate) fn strike(&self, n: u64, delay: Time) -> Drawn {
-        let mut line = Drawn { origin: (self.origin.0, n), each: None, ..self.clone() };
-        if let When::Event { nth, after, .. } = &mut line.when {
+    pub(crate) fn at_occurrence(&self, n: u64, delay: Time) -> Drawn {
+        let mut fault = Drawn { origin: (self.origin.0, n), each: None, ..self.clone() };
+        if let When::Event { nth, after, .. } = &mut fault.when {
             (*nth, *after) = (n, delay);
         }
-        line
+        fault
     }
 }
 
@@ -381,7 +383,7 @@ pub struct Fired {
 
 /// Whether link and disk latencies are random or constant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sky {
+pub enum LatencyMode {
     /// Each latency is sampled from the profile's distribution.
     #[default]
     Drawn,
@@ -399,7 +401,7 @@ pub struct Plan {
     /// The client operations to skip.
     pub mask: Mask,
     /// Whether link and disk latencies are random or constant.
-    pub sky: Sky,
+    pub sky: LatencyMode,
     /// The maximum duration of the load phase, in nanoseconds. The scenario may end it sooner.
     pub load: Option<Time>,
     /// The scenario that a plan file belongs to.
@@ -416,16 +418,16 @@ impl Plan {
     /// Samples the plan of a seed.
     pub fn draw(specs: &[FaultSpec], swarm: &Swarm, draws: &Draws) -> Plan {
         let mut drawn = Vec::new();
-        for (line, spec) in specs.iter().enumerate() {
-            spec.draw(draws, swarm, line as u64, &mut drawn);
+        for (index, spec) in specs.iter().enumerate() {
+            spec.draw(draws, swarm, index as u64, &mut drawn);
         }
         Plan { drawn, ..Plan::default() }
     }
 
     /// Returns the number of acknowledged operations below which the run is vacuous, given the
     /// scenario's `min_acks`. A plan that deliberately reduces the workload needs at most one.
-    pub fn min_acks(&self, asked: u64) -> u64 {
-        if self.is_whole() { asked } else { asked.min(1) }
+    pub fn min_acks(&self, required: u64) -> u64 {
+        if self.is_whole() { required } else { required.min(1) }
     }
 
     /// Whether the plan runs the scenario's full workload, without skipping operations or ending
@@ -434,3 +436,9 @@ impl Plan {
         self.load.is_none() && self.mask == Mask::default()
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::LatencyMode as Sky;
+#[doc(hidden)]
+pub use self::Recurrence as Each;

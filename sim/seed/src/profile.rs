@@ -14,11 +14,11 @@ use host::settings::{Setting, Settings};
 use host::unit::{Quantiles, Rate, Ratio, Size, Span, nanos};
 
 use crate::doc::{Item, Reader, Value};
-use crate::model::memory::{Collector, MemoryLaw};
+use crate::model::memory::{Collector, MemoryParams};
 
 /// Constants that a profile may omit. By default the kernel's retransmission timeouts are Linux's,
 /// each host has dedicated cores, and threads and timers wake without delay.
-const OF_ITS_KIND: &[&str] =
+const OPTIONAL_CONSTANTS: &[&str] =
     &["link_retransmit_dial", "link_retransmit_max", "processors", "thread_wake", "timer_lateness"];
 
 // All other defaults are the minimum allowed values and are never used, because a profile that
@@ -115,8 +115,8 @@ host::settings! {
 
 impl Hardware {
     /// Returns the parameters of the memory model.
-    pub fn memory(&self) -> MemoryLaw {
-        MemoryLaw {
+    pub fn memory(&self) -> MemoryParams {
+        MemoryParams {
             collector: self.memory_collector,
             limit: self.memory_limit.0,
             heap_limit: self.memory_heap_limit.0,
@@ -135,13 +135,13 @@ impl Hardware {
     /// Removes jitter: replaces the link, fsync, thread wake-up and timer latency distributions
     /// with their medians.
     pub fn calm(&mut self) {
-        for spread in [
+        for distribution in [
             &mut self.link_latency,
             &mut self.disk_sync,
             &mut self.thread_wake,
             &mut self.timer_lateness,
         ] {
-            *spread = Quantiles::constant(Duration::from_nanos(spread.at_ppm(500_000)));
+            *distribution = Quantiles::constant(Duration::from_nanos(distribution.at_ppm(500_000)));
         }
     }
 }
@@ -182,51 +182,52 @@ pub struct Profile {
     pub hardware: Hardware,
     /// Every constant that was set explicitly, with its provenance.
     pub constants: Vec<Constant>,
-    prices: BTreeMap<String, Price>,
+    costs: BTreeMap<String, Price>,
 }
 
 impl Profile {
     /// Returns how long `work` occupies its thread, in nanoseconds. Work without a configured cost
     /// is free.
     pub fn price(&self, work: Work) -> u64 {
-        let Some(price) = self.prices.get(work.kind) else { return 0 };
+        let Some(price) = self.costs.get(work.kind) else { return 0 };
         let bytes = u128::from(work.bytes) * u128::from(price.per_mb_ns) / 1_000_000;
         price.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 
     /// Scales the hardware down: divides bandwidths and capacities by `factor` and multiplies
     /// per-byte costs by it. Fixed per-operation costs do not change.
-    pub fn shrink(&mut self, by: u64) {
-        let machine = &mut self.hardware;
+    pub fn shrink(&mut self, factor: u64) {
+        let hardware = &mut self.hardware;
         for rate in [
-            &mut machine.link_bandwidth,
-            &mut machine.disk_write_bandwidth,
-            &mut machine.disk_read_bandwidth,
-            &mut machine.cache_bandwidth,
+            &mut hardware.link_bandwidth,
+            &mut hardware.disk_write_bandwidth,
+            &mut hardware.disk_read_bandwidth,
+            &mut hardware.cache_bandwidth,
         ] {
-            rate.0 = (rate.0 / by).max(1);
+            rate.0 = (rate.0 / factor).max(1);
         }
-        for size in [&mut machine.link_window, &mut machine.dirty_limit, &mut machine.disk_capacity]
+        for size in
+            [&mut hardware.link_window, &mut hardware.dirty_limit, &mut hardware.disk_capacity]
         {
-            size.0 = (size.0 / by).max(1);
+            size.0 = (size.0 / factor).max(1);
         }
-        self.prices.values_mut().for_each(|price| price.per_mb_ns *= by);
+        self.costs.values_mut().for_each(|price| price.per_mb_ns *= factor);
     }
 
     /// Reads the `profile` section of a scenario's document.
     pub fn read(reader: &mut Reader<'_>) -> Profile {
         let hardware = reader.settings("profile", ".value");
-        let named = reader.doc.has_table("profile");
+        let has_profile = reader.doc.has_table("profile");
         reader.one("profile", "measured");
         reader.note("profile.measured");
         for field in Hardware::fields() {
-            let written = reader.doc.get(&format!("profile.{}.value", field.name)).is_some();
-            if named && !written && !OF_ITS_KIND.contains(&field.name) {
+            let is_set = reader.doc.get(&format!("profile.{}.value", field.name)).is_some();
+            if has_profile && !is_set && !OPTIONAL_CONSTANTS.contains(&field.name) {
                 let text = format!("the profile is missing `{}`: {}", field.name, field.about);
                 reader.problem("profile", text);
             }
         }
-        let mut prices = BTreeMap::new();
+        let mut costs = BTreeMap::new();
         for kind in reader.doc.children("profile.cost") {
             let mut price = Price::default();
             let section = format!("profile.cost.{kind}");
@@ -240,23 +241,23 @@ impl Profile {
                     reader.note(&format!("{key}.value"));
                 }
             }
-            prices.insert(kind, price);
+            costs.insert(kind, price);
         }
         reader.accept_below("profile.claims");
-        let written = written(reader);
-        let constants = written.iter().map(|path| provenance(reader, path)).collect();
-        Profile { hardware, constants, prices }
+        let is_set = constant_paths(reader);
+        let constants = is_set.iter().map(|path| read_constant(reader, path)).collect();
+        Profile { hardware, constants, costs }
     }
 }
 
 /// Returns the path of every table under `profile` that has a `value`.
-fn written(reader: &Reader<'_>) -> Vec<String> {
+fn constant_paths(reader: &Reader<'_>) -> Vec<String> {
     let below = reader.doc.keys().filter(|k| k.starts_with("profile."));
     below.filter_map(|k| k.strip_suffix(".value")).map(str::to_string).collect()
 }
 
 /// Reads a constant. One that comes from a file must have `about`, `origin` and `fitted_on`.
-fn provenance(reader: &mut Reader<'_>, path: &str) -> Constant {
+fn read_constant(reader: &mut Reader<'_>, path: &str) -> Constant {
     let item = reader.doc.get(&format!("{path}.value")).cloned();
     let from_file = item.as_ref().is_some_and(|i| i.place != "--set");
     for name in ["about", "origin"] {
@@ -304,12 +305,12 @@ mod tests {
 
     #[test]
     fn only_optional_constants_may_be_omitted() {
-        for name in &OF_ITS_KIND[..2] {
+        for name in &OPTIONAL_CONSTANTS[..2] {
             let (profile, problems) = without(name);
             assert_eq!(problems, [""; 0], "{name}");
             let hw = &profile.hardware;
-            let of_linux = (Duration::from_secs(1), Duration::from_secs(120));
-            assert_eq!((hw.link_retransmit_dial, hw.link_retransmit_max), of_linux);
+            let linux_defaults = (Duration::from_secs(1), Duration::from_secs(120));
+            assert_eq!((hw.link_retransmit_dial, hw.link_retransmit_max), linux_defaults);
         }
         let (_, problems) = without("link_retransmit");
         assert!(

@@ -13,7 +13,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use crate::Time;
 
 /// The range of virtual time that one poll takes.
-const TURN_NS: std::ops::Range<Time> = 50..100;
+const POLL_NS: std::ops::Range<Time> = 50..100;
 
 /// The id of something that the executor polls: the engine or a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(crate) struct Runner(usize);
 impl Runner {
     pub const ENGINE: Runner = Runner(0);
 
-    pub fn of(task: u64) -> Runner {
+    pub fn for_task(task: u64) -> Runner {
         Runner(task as usize + 1)
     }
 
@@ -39,7 +39,7 @@ impl Runner {
     /// polls.
     pub fn wake_from_waker(self) {
         READY.with_borrow_mut(|ready| {
-            ready.woken_by_madsim |= !ready.in_turn;
+            ready.woken_by_madsim |= !ready.is_polling;
             ready.wake(self);
         });
     }
@@ -47,39 +47,39 @@ impl Runner {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Waits,
+    Waiting,
     Ready,
-    Runs,
-    RunsWoken,
-    Over,
+    Running,
+    RunningAndWoken,
+    Finished,
 }
 
 /// The run queue and the state of every runner.
-pub(crate) struct Ready {
+pub(crate) struct RunQueue {
     queue: Vec<Runner>,
     states: Vec<State>,
     /// Decides the schedule. It is separate from madsim's generator, which node code also uses.
     rng: Option<Xoshiro256PlusPlus>,
     /// Set while the executor has yielded to madsim.
     executor: Option<Waker>,
-    in_turn: bool,
+    is_polling: bool,
     /// Whether a task was ever woken between two polls, which only madsim's timers and tasks can
     /// do.
     woken_by_madsim: bool,
 }
 
 thread_local! {
-    pub(crate) static READY: RefCell<Ready> = const { RefCell::new(Ready::new()) };
+    pub(crate) static READY: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
 }
 
-impl Ready {
-    const fn new() -> Ready {
-        Ready {
+impl RunQueue {
+    const fn new() -> RunQueue {
+        RunQueue {
             queue: Vec::new(),
             states: Vec::new(),
             rng: None,
             executor: None,
-            in_turn: false,
+            is_polling: false,
             woken_by_madsim: false,
         }
     }
@@ -91,7 +91,7 @@ impl Ready {
         // first: a start date and the choice of its main task.
         rng.gen_range(0..365 * 24 * 3600_u64);
         rng.gen_range(0..1_usize);
-        *self = Ready { states: vec![State::Runs], rng: Some(rng), ..Ready::new() };
+        *self = RunQueue { states: vec![State::Running], rng: Some(rng), ..RunQueue::new() };
     }
 
     fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
@@ -100,8 +100,8 @@ impl Ready {
 
     /// Samples the virtual duration of one poll.
     #[inline(always)]
-    pub fn turn_ns(&mut self) -> Time {
-        self.rng().gen_range(TURN_NS)
+    pub fn sample_poll_ns(&mut self) -> Time {
+        self.rng().gen_range(POLL_NS)
     }
 
     /// Discards one random number, so that the rest of the run is scheduled differently.
@@ -132,22 +132,22 @@ impl Ready {
     }
 
     /// Registers a new task and queues it.
-    pub fn admit(&mut self, runner: Runner) {
+    pub fn add_task(&mut self, runner: Runner) {
         assert_eq!(runner.0, self.states.len(), "task ids must be consecutive");
-        self.states.push(State::Waits);
+        self.states.push(State::Waiting);
         self.wake(runner);
     }
 
     fn wake(&mut self, runner: Runner) {
         let state = &mut self.states[runner.0];
         match *state {
-            State::Waits => {
+            State::Waiting => {
                 *state = State::Ready;
                 self.queue.push(runner);
                 self.wake_executor();
             }
-            State::Runs => *state = State::RunsWoken,
-            State::Ready | State::RunsWoken | State::Over => {}
+            State::Running => *state = State::RunningAndWoken,
+            State::Ready | State::RunningAndWoken | State::Finished => {}
         }
     }
 
@@ -160,22 +160,22 @@ impl Ready {
     #[inline(always)]
     pub fn pick(&mut self) -> Runner {
         let count = self.queue.len();
-        let place = self.rng().gen_range(0..count);
-        let runner = self.queue.swap_remove(place);
-        self.states[runner.0] = State::Runs;
+        let index = self.rng().gen_range(0..count);
+        let runner = self.queue.swap_remove(index);
+        self.states[runner.0] = State::Running;
         runner
     }
 
     /// Records that the picked runner is about to be polled.
-    pub fn begin_turn(&mut self) {
-        self.in_turn = true;
+    pub fn begin_poll(&mut self) {
+        self.is_polling = true;
     }
 
     /// Records the end of a poll. `finished` means that the runner will not be polled again.
-    pub fn ran(&mut self, runner: Runner, last: bool) {
-        self.in_turn = false;
-        let after = if last { State::Over } else { State::Waits };
-        if std::mem::replace(&mut self.states[runner.0], after) == State::RunsWoken {
+    pub fn end_poll(&mut self, runner: Runner, finished: bool) {
+        self.is_polling = false;
+        let next_state = if finished { State::Finished } else { State::Waiting };
+        if std::mem::replace(&mut self.states[runner.0], next_state) == State::RunningAndWoken {
             self.wake(runner);
         }
     }
@@ -187,19 +187,19 @@ mod tests {
 
     #[test]
     fn wakeups_coalesce_and_finished_task_is_not_queued() {
-        let mut ready = Ready::new();
-        let task = Runner::of(0);
+        let mut ready = RunQueue::new();
+        let task = Runner::for_task(0);
         ready.begin(0);
-        ready.admit(task);
+        ready.add_task(task);
         ready.wake(task);
-        ready.ran(Runner::ENGINE, false);
+        ready.end_poll(Runner::ENGINE, false);
         assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);
         assert!(ready.is_empty(), "a running task must not be queued");
-        ready.ran(task, false);
+        ready.end_poll(task, false);
         assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);
-        ready.ran(task, true);
+        ready.end_poll(task, true);
         ready.wake(task);
         assert!(ready.is_empty());
     }

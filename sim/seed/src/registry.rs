@@ -19,9 +19,9 @@ pub use crate::check::Property as Claim;
 use crate::event::{ClientEvent, KernelEvent};
 use crate::fault::Fault;
 use crate::workload::Workload;
-use crate::world::Moment;
+use crate::world::DiskEvent;
 
-/// Unparsed parameter values, by key. The valid keys are the `fields` of the [`Word`].
+/// Unparsed parameter values, by key. The valid keys are the `fields` of the [`Definition`].
 pub type Params = BTreeMap<String, String>;
 
 /// The future that runs a node from one boot until it exits.
@@ -29,12 +29,12 @@ pub type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// Boots a node on a host.
 pub type Boot = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
 
-type Made<T> = Result<T, (String, String)>;
-type Maker<T> = Box<dyn Fn(&Params) -> Made<T> + Send + Sync>;
-type Fits = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
+type MakeResult<T> = Result<T, (String, String)>;
+type Factory<T> = Box<dyn Fn(&Params) -> MakeResult<T> + Send + Sync>;
+type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
 
 /// The definition of a node, workload or fault: its name, its parameters and its constructor.
-pub struct Word<T> {
+pub struct Definition<T> {
     /// The name that scenarios use.
     pub word: &'static str,
     /// A description in a sentence or two.
@@ -52,16 +52,16 @@ pub struct Word<T> {
     pub promises: &'static [&'static str],
     /// The default of `duration_jitter`. Only for nodes.
     pub(crate) duration_jitter: Option<&'static str>,
-    make: Maker<T>,
-    fits: Option<Fits>,
+    make: Factory<T>,
+    host_count_validator: Option<HostCountValidator>,
 }
 
-impl<T> Word<T> {
+impl<T> Definition<T> {
     fn new<C: Settings>(
         word: &'static str,
         about: &'static str,
-        make: impl Fn(&Params) -> Made<T> + Send + Sync + 'static,
-    ) -> Word<T> {
+        make: impl Fn(&Params) -> MakeResult<T> + Send + Sync + 'static,
+    ) -> Definition<T> {
         let fields = C::fields();
         let make = Box::new(make);
         let events = &[];
@@ -70,17 +70,28 @@ impl<T> Word<T> {
         let promises = &[];
         let fits = None;
         let duration_jitter = None;
-        Word { word, about, fields, events, plants, dated, promises, duration_jitter, make, fits }
+        Definition {
+            word,
+            about,
+            fields,
+            events,
+            plants,
+            dated,
+            promises,
+            duration_jitter,
+            make,
+            host_count_validator: fits,
+        }
     }
 
     /// Constructs an instance. The error is (parameter, message), where the parameter is empty if
     /// the combination of values is invalid.
-    pub fn make(&self, params: &Params) -> Made<T> {
+    pub fn make(&self, params: &Params) -> MakeResult<T> {
         (self.make)(params)
     }
 
     /// Constructs an instance from `params` overridden by `changes`.
-    pub(crate) fn changed(&self, params: &Params, changes: &Params) -> Result<T, String> {
+    pub(crate) fn make_with_changes(&self, params: &Params, changes: &Params) -> Result<T, String> {
         let names = || self.fields.iter().map(|field| field.name);
         if let Some(key) = changes.keys().find(|key| !names().any(|name| name == *key)) {
             return Err(format!("`{}`: {}", self.word, unknown("setting", key, names())));
@@ -100,39 +111,39 @@ impl<T> Word<T> {
 
     /// Validates the parameters for a cluster of `hosts` hosts.
     pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
-        self.fits.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
+        self.host_count_validator.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
     }
 
     /// Adds a function that validates the settings against the number of hosts.
-    pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Word<T> {
+    pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Definition<T> {
         let fits = move |params: &Params, hosts| {
-            let config = read(params).map_err(|(_, why)| why)?;
+            let config = parse_settings(params).map_err(|(_, why)| why)?;
             fits(&config, hosts)
         };
-        Word { fits: Some(Box::new(fits)), ..self }
+        Definition { host_count_validator: Some(Box::new(fits)), ..self }
     }
 
     /// Marks a node or workload whose events contain wall-clock time. Its runs are identical only
     /// if they use the same simulated date.
-    pub fn dated(self) -> Word<T> {
-        Word { dated: true, ..self }
+    pub fn dated(self) -> Definition<T> {
+        Definition { dated: true, ..self }
     }
 
     /// Sets the node's default checks: `always` and `eventually` checks, written as in `[check]`.
     /// They apply to a scenario that sets neither list.
-    pub fn promising(self, promises: &'static [&'static str]) -> Word<T> {
-        Word { promises, ..self }
+    pub fn promising(self, promises: &'static [&'static str]) -> Definition<T> {
+        Definition { promises, ..self }
     }
 
     /// Sets the default `duration_jitter` for scenarios that use this node.
-    pub fn with_duration_jitter(self, share: &'static str) -> Word<T> {
-        Word { duration_jitter: Some(share), ..self }
+    pub fn with_duration_jitter(self, jitter: &'static str) -> Definition<T> {
+        Definition { duration_jitter: Some(jitter), ..self }
     }
 }
 
 /// The events that a trigger can wait for in any scenario.
 pub(crate) fn simulator_events() -> impl Iterator<Item = &'static str> {
-    KernelEvent::WORDS.iter().chain(Moment::WORDS).chain(ClientEvent::WORDS).copied()
+    KernelEvent::WORDS.iter().chain(DiskEvent::NAMES).chain(ClientEvent::WORDS).copied()
 }
 
 /// Returns `; did you mean ...?` if one of `words` is a close match for `word`, or an empty string.
@@ -146,7 +157,7 @@ pub fn unknown<'a>(what: &str, word: &str, words: impl IntoIterator<Item = &'a s
     format!("unknown {what} `{word}`{}", near(word, words))
 }
 
-fn read<S: Settings>(params: &Params) -> Made<S> {
+fn parse_settings<S: Settings>(params: &Params) -> MakeResult<S> {
     let mut settings = S::default();
     for (key, text) in params {
         settings.set(key, text).map_err(|why| (key.clone(), why))?;
@@ -162,21 +173,21 @@ pub fn node<C, F, R>(
     events: &'static [&'static [&'static str]],
     validate: fn(&C) -> Result<(), String>,
     run: R,
-) -> Word<Boot>
+) -> Definition<Boot>
 where
     C: Settings,
     F: Future<Output = io::Result<()>> + Send + 'static,
     R: Fn(Host, C, Members) -> F + Clone + Send + Sync + 'static,
 {
     let make = move |params: &Params| {
-        let config: C = read(params)?;
+        let config: C = parse_settings(params)?;
         validate(&config).map_err(|why| (String::new(), why))?;
         let run = run.clone();
         let boot: Boot =
             Arc::new(move |host, members| Box::pin(run(host, config.clone(), members)));
         Ok(boot)
     };
-    Word { plants, events, ..Word::new::<C>(word, about, make) }
+    Definition { plants, events, ..Definition::new::<C>(word, about, make) }
 }
 
 /// Defines a workload.
@@ -184,16 +195,16 @@ pub fn workload<C, W>(
     word: &'static str,
     about: &'static str,
     make: fn(C) -> Result<W, String>,
-) -> Word<Arc<dyn Workload>>
+) -> Definition<Arc<dyn Workload>>
 where
     C: Settings,
     W: Workload + 'static,
 {
     let make = move |params: &Params| {
-        let made = make(read(params)?).map_err(|why| (String::new(), why))?;
-        Ok(Arc::new(made) as Arc<dyn Workload>)
+        let instance = make(parse_settings(params)?).map_err(|why| (String::new(), why))?;
+        Ok(Arc::new(instance) as Arc<dyn Workload>)
     };
-    Word::new::<C>(word, about, make)
+    Definition::new::<C>(word, about, make)
 }
 
 /// Defines a fault.
@@ -201,13 +212,14 @@ pub fn fault<C, F>(
     word: &'static str,
     about: &'static str,
     make: fn(C) -> F,
-) -> Word<Arc<dyn Fault>>
+) -> Definition<Arc<dyn Fault>>
 where
     C: Settings,
     F: Fault + 'static,
 {
-    let make = move |params: &Params| Ok(Arc::new(make(read::<C>(params)?)) as Arc<dyn Fault>);
-    Word::new::<C>(word, about, make)
+    let make =
+        move |params: &Params| Ok(Arc::new(make(parse_settings::<C>(params)?)) as Arc<dyn Fault>);
+    Definition::new::<C>(word, about, make)
 }
 
 host::settings! {
@@ -219,7 +231,7 @@ host::settings! {
 pub type MakeCheck = fn(Option<&str>) -> Result<Box<dyn Check>, String>;
 
 /// The definition of a check.
-pub struct CheckWord {
+pub struct CheckDefinition {
     /// The name that scenarios use.
     pub word: &'static str,
     /// The property that it checks, in English.
@@ -237,13 +249,13 @@ pub type Builtin = (&'static str, &'static str);
 #[derive(Default)]
 pub struct Registry {
     /// The systems under test.
-    pub nodes: Vec<Word<Boot>>,
+    pub nodes: Vec<Definition<Boot>>,
     /// The client workloads.
-    pub workloads: Vec<Word<Arc<dyn Workload>>>,
+    pub workloads: Vec<Definition<Arc<dyn Workload>>>,
     /// The faults that can be injected.
-    pub faults: Vec<Word<Arc<dyn Fault>>>,
+    pub faults: Vec<Definition<Arc<dyn Fault>>>,
     /// The checks that judge a run.
-    pub checks: Vec<CheckWord>,
+    pub checks: Vec<CheckDefinition>,
     /// The built-in scenarios.
     pub scenarios: Vec<Builtin>,
     /// The built-in studies.
@@ -276,19 +288,19 @@ impl Registry {
 
     /// Looks up a published report by name or number and returns (name, number). The name stands in
     /// for a missing number, and an unknown `id` is returned as both.
-    pub fn report<'a>(&'a self, word: &'a str) -> (&'a str, &'a str) {
+    pub fn report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
         let number = |text: &'static str| {
             let mut lines = text.lines();
             lines.find_map(|line| line.strip_prefix("number = \"")?.strip_suffix('"'))
         };
         let mut numbered = self.documents.iter().map(|(name, text)| (*name, number(text)));
-        let found = numbered.find(|(name, number)| *name == word || *number == Some(word));
-        found.map_or((word, word), |(name, number)| (name, number.unwrap_or(name)))
+        let found = numbered.find(|(name, number)| *name == id || *number == Some(id));
+        found.map_or((id, id), |(name, number)| (name, number.unwrap_or(name)))
     }
 
     /// Looks up a node by name.
-    pub fn node(&self, word: &str) -> Option<&Word<Boot>> {
-        self.nodes.iter().find(|w| w.word == word)
+    pub fn node(&self, name: &str) -> Option<&Definition<Boot>> {
+        self.nodes.iter().find(|w| w.word == name)
     }
 
     /// Returns the name of every event that a trigger can wait for.
@@ -298,17 +310,23 @@ impl Registry {
     }
 
     /// Looks up a workload by name.
-    pub fn workload(&self, word: &str) -> Option<&Word<Arc<dyn Workload>>> {
-        self.workloads.iter().find(|w| w.word == word)
+    pub fn workload(&self, name: &str) -> Option<&Definition<Arc<dyn Workload>>> {
+        self.workloads.iter().find(|w| w.word == name)
     }
 
     /// Looks up a fault by name.
-    pub fn fault(&self, word: &str) -> Option<&Word<Arc<dyn Fault>>> {
-        self.faults.iter().find(|w| w.word == word)
+    pub fn fault(&self, name: &str) -> Option<&Definition<Arc<dyn Fault>>> {
+        self.faults.iter().find(|w| w.word == name)
     }
 
     /// Looks up a check by name.
-    pub fn check(&self, word: &str) -> Option<&CheckWord> {
-        self.checks.iter().find(|w| w.word == word)
+    pub fn check(&self, name: &str) -> Option<&CheckDefinition> {
+        self.checks.iter().find(|w| w.word == name)
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::CheckDefinition as CheckWord;
+#[doc(hidden)]
+pub use self::Definition as Word;

@@ -9,10 +9,10 @@
 //! environment and comparing the digests and hash canaries.
 
 mod build;
-mod ledger;
-mod measures;
+mod fault_effects;
+mod metrics;
 mod options;
-mod shell;
+mod tokio_rng;
 mod verdict;
 
 use std::collections::BTreeSet;
@@ -24,11 +24,11 @@ use madsim::runtime::Runtime;
 
 use crate::Time;
 use crate::draw::Draws;
-use crate::engine::{Engine, PlanLine, Setup};
+use crate::engine::{Engine, PlanEntry, Setup};
 use crate::evidence::{Mistake, MistakeKind};
 use crate::executor;
 use crate::history::{History, Watch};
-use crate::observe::Audience;
+use crate::observe::RunObservers;
 use crate::outcome::{Examined, Outcome, Verdict};
 use crate::panics::{contain_panics, contained};
 use crate::plan::Plan;
@@ -36,7 +36,7 @@ use crate::registry::{Property, Registry, near, unknown};
 use crate::scenario::{Scenario, Symptom};
 use crate::shared::Plugin;
 use crate::unsupported;
-pub use measures::{TAX_MAX_PPM, TAX_WARN_PPM, show, tax};
+pub use metrics::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, poll_overhead_ppm, show};
 pub use options::Options;
 
 /// The prefix of the error for a bug in the simulator itself.
@@ -51,17 +51,17 @@ pub fn run(
     registry: &'static Registry,
     options: &Options,
 ) -> Result<Outcome, String> {
-    run_before(scenario, registry, options, Audience::default())
+    run_observed(scenario, registry, options, RunObservers::default())
 }
 
 /// Like [`run`], with observers attached. They do not affect the run.
-pub fn run_before(
+pub fn run_observed(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    audience: Audience,
+    observers: RunObservers,
 ) -> Result<Outcome, String> {
-    examine(scenario, registry, options, audience).map(|examined| examined.outcome)
+    examine(scenario, registry, options, observers).map(|examined| examined.outcome)
 }
 
 /// If no client succeeded, the seed is run again without faults. This distinguishes a mistake in
@@ -70,16 +70,16 @@ pub fn examine(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    audience: Audience,
+    observers: RunObservers,
 ) -> Result<Examined, String> {
     let is_setup = |mistake: &mut Mistake| mistake.kind == MistakeKind::Setup;
-    let mut examined = run_once(scenario, registry, options, audience)?;
+    let mut examined = run_once(scenario, registry, options, observers)?;
     let Examined { outcome, evidence } = &mut examined;
     let Some(mut mistake) = evidence.mistake.take_if(is_setup) else { return Ok(examined) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
-        let calm = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
-        let mut calm = run_once(scenario, registry, &calm, Audience::default())?;
-        let Some(confirmed) = calm.evidence.mistake.take_if(is_setup) else {
+        let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
+        let mut fault_free = run_once(scenario, registry, &fault_free, RunObservers::default())?;
+        let Some(confirmed) = fault_free.evidence.mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
             return Ok(examined);
         };
@@ -100,7 +100,7 @@ fn run_once(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    audience: Audience,
+    observers: RunObservers,
 ) -> Result<Examined, String> {
     let draws = Draws::new(options.seed);
     let boot = scenario.boot(registry, &draws)?;
@@ -115,24 +115,24 @@ fn run_once(
         let draws = draws.branch(branch.number);
         plan.drawn.extend(Plan::draw(&scenario.faults, &scenario.swarm, &draws).drawn);
     }
-    for word in &options.plants {
+    for bug in &options.plants {
         let node = registry
             .node(&scenario.cluster.node.0)
             .expect("the node was validated with the scenario");
-        if !node.plants.iter().any(|(p, _)| p == word) {
-            let unknown = unknown("injected bug", word, node.plants.iter().map(|p| p.0));
+        if !node.plants.iter().any(|(p, _)| p == bug) {
+            let unknown = unknown("injected bug", bug, node.plants.iter().map(|p| p.0));
             return Err(format!("node `{}`: {unknown}", node.word));
         }
     }
-    let watches = watches(scenario, registry, &options.mute)?;
-    let setup = setup(scenario, registry, boot, (&plan, fork_from), options, audience)?;
+    let watches = build_watches(scenario, registry, &options.mute)?;
+    let setup = setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
     contain_panics();
     let scenario = scenario.clone();
     let options = options.clone();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
-        .spawn(move || on_thread(&scenario, &options, draws, setup, watches, plan))
+        .spawn(move || run_on_this_thread(&scenario, &options, draws, setup, watches, plan))
         .map_err(|e| format!("{NO_THREAD}: {e}"))?;
     thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -141,32 +141,37 @@ fn run_once(
     })?
 }
 
-fn watches(
+fn build_watches(
     scenario: &Scenario,
     registry: &Registry,
     mute: &[String],
 ) -> Result<Vec<Watch>, String> {
-    for word in mute {
-        if registry.check(word).is_none() {
-            let hint = near(word, registry.checks.iter().map(|c| c.word));
-            return Err(format!("cannot mute unknown check `{word}`{hint}"));
+    for name in mute {
+        if registry.check(name).is_none() {
+            let hint = near(name, registry.checks.iter().map(|c| c.word));
+            return Err(format!("cannot mute unknown check `{name}`{hint}"));
         }
     }
-    let expected = |word: &str| {
+    let expected = |name: &str| {
         let symptoms = scenario.shows.iter().flat_map(|s| &s.symptoms);
-        symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(word.to_string()))
+        symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(name.to_string()))
     };
     let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
-    let measures = registry.checks.iter().filter(|c| c.claim == Property::Measures);
-    let all = named.chain(measures.map(|c| (c.word, None, c.word)));
+    let metric_checks = registry.checks.iter().filter(|c| c.claim == Property::Measures);
+    let all = named.chain(metric_checks.map(|c| (c.word, None, c.word)));
     let settings = scenario.check_settings();
-    let watch = |(word, argument, text): (&str, Option<&str>, &str)| {
-        let known = registry.check(word).expect("the check was validated with the scenario");
-        let mut check = (known.make)(argument)?;
+    let watch = |(name, argument, text): (&str, Option<&str>, &str)| {
+        let definition = registry.check(name).expect("the check was validated with the scenario");
+        let mut check = (definition.make)(argument)?;
         check.configure(&settings)?;
-        Ok(Watch::new((text.to_string(), word.to_string()), known.claim, expected(word), check))
+        Ok(Watch::new(
+            (text.to_string(), name.to_string()),
+            definition.claim,
+            expected(name),
+            check,
+        ))
     };
-    all.filter(|(word, ..)| !mute.iter().any(|m| m == word)).map(watch).collect()
+    all.filter(|(name, ..)| !mute.iter().any(|m| m == name)).map(watch).collect()
 }
 
 fn setup(
@@ -175,24 +180,24 @@ fn setup(
     boot: crate::registry::Boot,
     (plan, fork_from): (&Plan, usize),
     options: &Options,
-    audience: Audience,
+    observers: RunObservers,
 ) -> Result<Setup, String> {
-    let mut lines = Vec::new();
+    let mut faults = Vec::new();
     for drawn in &plan.drawn {
         let fault = make_fault(registry, &drawn.kind, &drawn.params)?;
-        lines.push((PlanLine::Drawn(drawn.clone()), fault));
+        faults.push((PlanEntry::Sampled(drawn.clone()), fault));
     }
     for fired in &plan.exact {
         let fault = make_fault(registry, &fired.kind, &fired.params)?;
-        lines.push((PlanLine::Exact(fired.clone()), fault));
+        faults.push((PlanEntry::Replayed(fired.clone()), fault));
     }
     let mut loads = Vec::new();
-    let mut before = BTreeSet::new();
+    let mut preload_clients = BTreeSet::new();
     for workload in &scenario.workloads {
         let load = workload.start();
         let first = loads.len() as u64;
         for _ in 0..workload.clients() {
-            before.extend(workload.comes_before().then_some(loads.len()));
+            preload_clients.extend(workload.comes_before().then_some(loads.len()));
             loads.push((load.clone(), first));
         }
     }
@@ -202,15 +207,15 @@ fn setup(
     config.extend(scenario.drawn_config(&Draws::new(options.seed)));
     Ok(Setup {
         boot,
-        remake: Box::new(move |changes| node.changed(&config, changes)),
-        loads,
-        before,
-        lines,
+        reconfigure: Box::new(move |changes| node.make_with_changes(&config, changes)),
+        workloads: loads,
+        prepare_clients: preload_clients,
+        plan: faults,
         boot_ns: nanos(scenario.head.boot),
         duration_ns: load_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         recovery_ns: nanos(scenario.head.recovery),
         settle_ns: nanos(scenario.head.settle),
-        reads_back: reads_back(scenario, registry)?,
+        read_back_check: read_back_check(scenario, registry)?,
         final_fault: scenario.check_settings().final_fault,
         mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
@@ -218,8 +223,8 @@ fn setup(
         until: options.until,
         fork: options.branch,
         fork_from,
-        look_at: options.look_at,
-        audience,
+        snapshot_at: options.look_at,
+        audience: observers,
     })
 }
 
@@ -227,16 +232,17 @@ fn setup(
 /// `duration_jitter`.
 fn load_ns(scenario: &Scenario, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
-    let most_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
-    duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, most_ns)
+    let max_jitter_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
+    duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
 }
 
 /// Returns the first check of the scenario that needs the final fault and the read-back phase, if
 /// any. Muting the check does not remove those phases.
-fn reads_back(scenario: &Scenario, registry: &Registry) -> Result<Option<String>, String> {
+fn read_back_check(scenario: &Scenario, registry: &Registry) -> Result<Option<String>, String> {
     for named in &scenario.checks {
-        let known = registry.check(&named.word).expect("the check was validated with the scenario");
-        if (known.make)(named.argument.as_deref())?.reads_back() {
+        let definition =
+            registry.check(&named.word).expect("the check was validated with the scenario");
+        if (definition.make)(named.argument.as_deref())?.reads_back() {
             return Ok(Some(named.word.clone()));
         }
     }
@@ -248,11 +254,11 @@ fn make_fault(
     kind: &str,
     params: &crate::registry::Params,
 ) -> Result<Arc<dyn crate::fault::Fault>, String> {
-    let word = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
-    word.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
+    let definition = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
+    definition.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
 }
 
-fn on_thread(
+fn run_on_this_thread(
     scenario: &Scenario,
     options: &Options,
     draws: Draws,
@@ -264,43 +270,43 @@ fn on_thread(
         // Make the thread take its hash keys from the OS before the runtime can seed them.
         let _ = RandomState::new();
     }
-    host::crc::remember();
+    host::crc::enable_cache();
     let seed = draws.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.add_simulator::<Plugin>();
-    let shell = shell::build(seed);
+    let tokio_runtime = tokio_rng::build(seed);
     let main = async {
-        let before = canary();
+        let before = hash_canary();
         let shared = runtime.block_on(async { *madsim::plugin::simulator::<Plugin>().shared });
         let world = build::build(scenario, options, draws, &setup, plan.sky);
         let mut history = History::new(watches, world.env.hosts.len(), options.trace);
-        history.reach = options.explore.as_ref().map(|(word, _)| word.clone());
-        history.said = options.look_at.map(|_| Default::default());
+        history.target_check = options.explore.as_ref().map(|(word, _)| word.clone());
+        history.last_events = options.look_at.map(|_| Default::default());
         shared.install(world, history);
         let (world, history, report) =
             executor::run(&runtime, shared, Engine::new(shared, setup), seed);
-        (world, history, report, (before, canary()))
+        (world, history, report, (before, hash_canary()))
     };
     // Use the handle, because the runtime's own `block_on` would never resume after a yield.
     let (mut world, history, report, canary) =
-        shell.handle().block_on(tokio_real::task::unconstrained(main));
+        tokio_runtime.handle().block_on(tokio_real::task::unconstrained(main));
     for body in world.env.scheduler.drain_bodies() {
         // The run is over, so a panic in a node's `Drop` is ignored.
         let _ = contained(|| drop(body));
     }
-    if let Some(why) = report.misfit {
+    if let Some(why) = report.scenario_error {
         return Err(why);
     }
-    if shell.metrics().num_alive_tasks() > 0 {
+    if tokio_runtime.metrics().num_alive_tasks() > 0 {
         return Err(unsupported::TOKIO_SPAWN.to_string());
     }
-    let plan = ledger::with_strikes(plan, &world);
+    let plan = fault_effects::with_repeats(plan, &world);
     verdict::judge(scenario, options, plan, (world, history, report), canary)
 }
 
 /// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number
 /// of maps created so far.
-fn canary() -> u64 {
+fn hash_canary() -> u64 {
     RandomState::new().hash_one(0u64)
 }
 
@@ -308,3 +314,13 @@ fn canary() -> u64 {
 pub fn leak(registry: Registry) -> &'static Registry {
     Box::leak(Box::new(registry))
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::POLL_OVERHEAD_MAX_PPM as TAX_MAX_PPM;
+#[doc(hidden)]
+pub use self::POLL_OVERHEAD_WARN_PPM as TAX_WARN_PPM;
+#[doc(hidden)]
+pub use self::poll_overhead_ppm as tax;
+#[doc(hidden)]
+pub use self::run_observed as run_before;

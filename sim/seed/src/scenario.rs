@@ -3,19 +3,19 @@
 //! range, and records where each value came from. All errors in a file are reported together, each
 //! with its location.
 
+mod checks;
+mod fault_limits;
 mod incident;
 pub mod keys;
-mod loads;
-mod promised;
 mod settings;
 pub mod sibling;
-mod storm;
 mod triggers;
+mod workloads;
 
+pub use checks::CheckUse;
+pub use fault_limits::canonical_key;
 pub use incident::Incident;
-pub use promised::CheckUse;
 pub use settings::OPTIONAL_KEYS;
-pub use storm::today;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use host::unit::{Ratio, Size};
 
 use crate::check::{CheckSettings, Measure};
 use crate::claims::Claims;
-use crate::condition::{is_quantity, quantity};
+use crate::condition::{parse_quantity, validate_quantity};
 use crate::doc::{Doc, Effective, Problem, Reader, Value};
 use crate::draw::Draws;
 use crate::fault::Changes;
@@ -123,9 +123,9 @@ pub enum Compare {
 impl Compare {
     /// Splits a comparison such as `NAME >= VALUE` into name, operator and value.
     pub fn split(text: &str) -> Option<(&str, Compare, &str)> {
-        let signs = [(">=", Compare::AtLeast), ("<=", Compare::AtMost), ("==", Compare::Equal)];
-        signs.into_iter().find_map(|(sign, compare)| {
-            let (name, value) = text.split_once(sign)?;
+        let operators = [(">=", Compare::AtLeast), ("<=", Compare::AtMost), ("==", Compare::Equal)];
+        operators.into_iter().find_map(|(operator, compare)| {
+            let (name, value) = text.split_once(operator)?;
             Some((name.trim(), compare, value.trim()))
         })
     }
@@ -159,20 +159,20 @@ impl Symptom {
             );
             return Err(text);
         };
-        is_quantity(value)?;
+        validate_quantity(value)?;
         Ok(Symptom::Measured { name: name.to_string(), compare, value: value.to_string() })
     }
 
     /// Returns whether the metric satisfies the comparison, or an error if `value` has the wrong
     /// unit.
-    pub fn holds(compare: Compare, value: &str, measure: &Measure) -> Result<bool, String> {
-        let wanted = quantity(value, measure.unit).ok_or_else(|| {
-            format!("`{value}` does not match the metric's unit ({})", measure.unit.word())
+    pub fn holds(compare: Compare, value: &str, metric: &Measure) -> Result<bool, String> {
+        let threshold = parse_quantity(value, metric.unit).ok_or_else(|| {
+            format!("`{value}` does not match the metric's unit ({})", metric.unit.word())
         })?;
         Ok(match compare {
-            Compare::AtLeast => measure.value >= wanted,
-            Compare::AtMost => measure.value <= wanted,
-            Compare::Equal => measure.value == wanted,
+            Compare::AtLeast => metric.value >= threshold,
+            Compare::AtMost => metric.value <= threshold,
+            Compare::Equal => metric.value == threshold,
         })
     }
 }
@@ -248,7 +248,7 @@ impl Scenario {
     /// Parses and validates a document that has the scenario's keys and, under `profile`, the
     /// profile's keys.
     pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
-        let doc = &storm::renamed(doc);
+        let doc = &fault_limits::with_canonical_keys(doc);
         let mut reader = Reader::new(doc);
         let r = &mut reader;
         let mut head: Head = r.settings("", "");
@@ -269,9 +269,10 @@ impl Scenario {
         r.many("cluster", "program");
         let cluster: Cluster = r.settings("cluster", "");
         let (config, choices) = read_config(r, registry, &cluster);
-        let (workloads, told) = loads::read(r, registry, cluster.hosts);
-        let dated = told || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
-        let swarm = storm::swarm(r);
+        let (workloads, has_dated_workload) = workloads::read(r, registry, cluster.hosts);
+        let dated =
+            has_dated_workload || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
+        let swarm = fault_limits::read_swarm(r);
         if doc.has_table("fault") {
             r.problem(
                 "fault",
@@ -279,12 +280,12 @@ impl Scenario {
             );
         }
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
-        let checks = promised::checks(r, registry, &cluster.node.0);
-        promised::extend_settle(r, &checks, &mut head.settle);
+        let checks = checks::read(r, registry, &cluster.node.0);
+        checks::extend_settle(r, &checks, &mut head.settle);
         let check: CheckHead = r.settings("check", "");
         let shows = read_shows(r, registry, &checks);
         let columns = r.many("measure", "columns");
-        let tolerance: storm::ToleranceHead = r.settings("tolerates", "");
+        let tolerance: fault_limits::ToleranceHead = r.settings("tolerates", "");
         let atlas = tolerance.tolerance(cluster.hosts).unwrap_or_else(|why| {
             r.problem("tolerates.damages", why);
             Tolerance::default()
@@ -331,11 +332,11 @@ impl Scenario {
 
     /// Returns the function that boots the node with this seed's configuration.
     pub fn boot(&self, registry: &Registry, draws: &Draws) -> Result<Boot, String> {
-        let word =
+        let definition =
             registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         let mut config = self.config.clone();
         config.extend(self.drawn_config(draws));
-        word.make(&config).map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
+        definition.make(&config).map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
     }
 }
 
@@ -346,19 +347,19 @@ fn read_config(
 ) -> (Params, BTreeMap<String, Vec<String>>) {
     let mut config = Params::new();
     let mut choices = BTreeMap::new();
-    let Some(word) = registry.node(&cluster.node.0) else {
-        let words = registry.nodes.iter().map(|w| w.word);
-        r.problem("cluster.node", unknown("node", &cluster.node.0, words));
+    let Some(definition) = registry.node(&cluster.node.0) else {
+        let names = registry.nodes.iter().map(|w| w.word);
+        r.problem("cluster.node", unknown("node", &cluster.node.0, names));
         r.accept_below("cluster.config");
         r.accept_below("cluster.draw");
         return (config, choices);
     };
-    r.fields("cluster.config", "", &word.fields, &mut |name, text| {
+    r.fields("cluster.config", "", &definition.fields, &mut |name, text| {
         config.insert(name.to_string(), text.to_string());
-        word.takes(name, text)
+        definition.takes(name, text)
     });
     let drawable: Vec<Field> =
-        word.fields.iter().map(|f| Field { default: "", ..f.clone() }).collect();
+        definition.fields.iter().map(|f| Field { default: "", ..f.clone() }).collect();
     for field in &drawable {
         let key = r.expect("cluster.draw", field.name);
         let Some(item) = r.doc.get(&key).cloned() else { continue };
@@ -373,7 +374,7 @@ fn read_config(
             }
         };
         for value in &values {
-            if let Err(why) = word.takes(field.name, value) {
+            if let Err(why) = definition.takes(field.name, value) {
                 r.problem(&key, why);
             }
         }
@@ -381,14 +382,16 @@ fn read_config(
         choices.insert(field.name.to_string(), values);
     }
     // A value given with `--set` applies to every seed, overriding `[cluster.draw]`.
-    let by_hand = |key: &str| {
+    let is_overridden = |key: &str| {
         let item = r.doc.get(&format!("cluster.config.{key}"));
         item.is_some_and(|i| i.place == "--set")
     };
-    choices.retain(|key, _| !by_hand(key));
+    choices.retain(|key, _| !is_overridden(key));
     if r.problems.is_empty()
-        && let Err(why) =
-            word.make(&config).map_err(|e| e.1).and_then(|_| word.fits(&config, cluster.hosts))
+        && let Err(why) = definition
+            .make(&config)
+            .map_err(|e| e.1)
+            .and_then(|_| definition.fits(&config, cluster.hosts))
     {
         r.problem("cluster.config", why);
     }
@@ -410,7 +413,8 @@ fn read_faults(
         let fields = registry.fault(&spec.kind)?.fields.iter().filter(|f| f.kind == Changes::KIND);
         for (name, text) in fields.filter_map(|f| spec.params.get_key_value(f.name)) {
             for changes in text.split('|').filter_map(|one| Changes::parse(one, "").ok()) {
-                if let Some(Err(why)) = node.map(|node| node.changed(config, &changes.0)) {
+                if let Some(Err(why)) = node.map(|node| node.make_with_changes(config, &changes.0))
+                {
                     r.problem(&format!("fault.{i}.{name}"), why);
                 }
             }
@@ -424,7 +428,7 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
     let head: ShowsHead = r.settings("shows", "");
     let mut symptoms = Vec::new();
     let texts = r.many("shows", "symptoms");
-    let none = texts.is_empty();
+    let is_empty = texts.is_empty();
     for text in texts {
         match Symptom::parse(&text) {
             Ok(Symptom::Violates(check)) if !listed.iter().any(|c| c.word == check) => {
@@ -439,7 +443,7 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
         }
     }
     if symptoms.is_empty() {
-        if none && r.doc.has_table("shows") {
+        if is_empty && r.doc.has_table("shows") {
             r.problem(
                 "shows",
                 "missing key `symptoms`; list the expected symptoms, such as `symptoms = \
@@ -451,3 +455,7 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
     let cure = Some(head.cure.0).filter(|c| !c.is_empty());
     Some(Shows { symptoms, cure, share: head.share, tour: head.tour })
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::canonical_key as today;

@@ -25,13 +25,13 @@ use crate::world::World;
 
 /// Thread-local storage for the world or the history. It is not dropped at thread exit, because no
 /// node's `Drop` may run after a panic of the simulator.
-type Place<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
+type Slot<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
 
 thread_local! {
     /// The id of the run on this thread, or 0 before and after the run.
     static RUN: Cell<u64> = const { Cell::new(0) };
-    static WORLD: Place<World> = const { Cell::new(ManuallyDrop::new(None)) };
-    static HISTORY: Place<History> = const { Cell::new(ManuallyDrop::new(None)) };
+    static WORLD: Slot<World> = const { Cell::new(ManuallyDrop::new(None)) };
+    static HISTORY: Slot<History> = const { Cell::new(ManuallyDrop::new(None)) };
 }
 
 /// A handle to the world and history of one run, used by its backends, tasks and engine.
@@ -44,8 +44,8 @@ pub struct Shared {
 impl Shared {
     /// Creates the handle for a run that has not started.
     pub(crate) fn empty() -> Shared {
-        static RUNS: AtomicU64 = AtomicU64::new(1);
-        Shared { run: RUNS.fetch_add(1, Ordering::Relaxed) }
+        static NEXT_RUN_ID: AtomicU64 = AtomicU64::new(1);
+        Shared { run: NEXT_RUN_ID.fetch_add(1, Ordering::Relaxed) }
     }
 
     pub(crate) fn install(self, world: World, history: History) {
@@ -56,33 +56,33 @@ impl Shared {
 
     /// Ends the run and returns its world and history.
     pub(crate) fn take(self) -> (World, History) {
-        let world = self.world().part.take();
-        let history = self.history().part.take();
+        let world = self.world().state.take();
+        let history = self.history().state.take();
         RUN.set(0);
         (*world.expect("installed"), *history.expect("installed"))
     }
 
     /// Whether the run is in progress on this thread.
     #[inline]
-    pub(crate) fn is_here(self) -> bool {
+    pub(crate) fn is_current(self) -> bool {
         RUN.get() == self.run
     }
 
     #[inline]
-    pub(crate) fn world(self) -> Lent<World> {
-        self.world_if_any().expect("the run is over")
+    pub(crate) fn world(self) -> StateGuard<World> {
+        self.try_world().expect("the run is over")
     }
 
     #[inline]
-    pub(crate) fn history(self) -> Lent<History> {
-        assert!(self.is_here(), "the run is over");
-        Lent::new()
+    pub(crate) fn history(self) -> StateGuard<History> {
+        assert!(self.is_current(), "the run is over");
+        StateGuard::new()
     }
 
     /// Borrows the world, or returns `None` if the run has ended.
     #[inline]
-    pub(crate) fn world_if_any(self) -> Option<Lent<World>> {
-        let mut world: Lent<World> = self.is_here().then(Lent::new)?;
+    pub(crate) fn try_world(self) -> Option<StateGuard<World>> {
+        let mut world: StateGuard<World> = self.is_current().then(StateGuard::new)?;
         world.env.scheduler.sync_with_madsim();
         Some(world)
     }
@@ -93,8 +93,8 @@ impl Shared {
         history.record(world, host, event);
         let now = world.now();
         if !history.due.is_empty() {
-            for (line, there, after) in history.due.drain(..) {
-                world.env.trigger(line, there, now, after);
+            for (fault, event_host, after) in history.due.drain(..) {
+                world.env.trigger(fault, event_host, now, after);
             }
         }
         if world.env.status.is_stopped() {
@@ -104,52 +104,52 @@ impl Shared {
 }
 
 /// A piece of thread-local run state: the world or the history.
-pub(crate) trait Part: Sized + 'static {
-    const PLACE: LocalKey<Place<Self>>;
+pub(crate) trait RunState: Sized + 'static {
+    const SLOT: LocalKey<Slot<Self>>;
 }
 
-impl Part for World {
-    const PLACE: LocalKey<Place<World>> = WORLD;
+impl RunState for World {
+    const SLOT: LocalKey<Slot<World>> = WORLD;
 }
 
-impl Part for History {
-    const PLACE: LocalKey<Place<History>> = HISTORY;
+impl RunState for History {
+    const SLOT: LocalKey<Slot<History>> = HISTORY;
 }
 
 /// An exclusive borrow of the world or the history, returned to its slot on drop. It is not `Send`.
-pub(crate) struct Lent<T: Part> {
-    part: Option<Box<T>>,
-    here: PhantomData<*const ()>,
+pub(crate) struct StateGuard<T: RunState> {
+    state: Option<Box<T>>,
+    not_send: PhantomData<*const ()>,
 }
 
-impl<T: Part> Lent<T> {
+impl<T: RunState> StateGuard<T> {
     #[inline]
-    fn new() -> Lent<T> {
-        let part = ManuallyDrop::into_inner(const { &T::PLACE }.take());
-        assert!(part.is_some(), "the world or the history is already borrowed");
-        Lent { part, here: PhantomData }
+    fn new() -> StateGuard<T> {
+        let state = ManuallyDrop::into_inner(const { &T::SLOT }.take());
+        assert!(state.is_some(), "the world or the history is already borrowed");
+        StateGuard { state, not_send: PhantomData }
     }
 }
 
-impl<T: Part> Drop for Lent<T> {
+impl<T: RunState> Drop for StateGuard<T> {
     #[inline]
     fn drop(&mut self) {
-        const { &T::PLACE }.with(|place| place.set(ManuallyDrop::new(self.part.take())));
+        const { &T::SLOT }.with(|slot| slot.set(ManuallyDrop::new(self.state.take())));
     }
 }
 
-impl<T: Part> std::ops::Deref for Lent<T> {
+impl<T: RunState> std::ops::Deref for StateGuard<T> {
     type Target = T;
     #[inline]
     fn deref(&self) -> &T {
-        self.part.as_ref().expect("the guard holds the state until it is dropped")
+        self.state.as_ref().expect("the guard holds the state until it is dropped")
     }
 }
 
-impl<T: Part> std::ops::DerefMut for Lent<T> {
+impl<T: RunState> std::ops::DerefMut for StateGuard<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
-        self.part.as_mut().expect("the guard holds the state until it is dropped")
+        self.state.as_mut().expect("the guard holds the state until it is dropped")
     }
 }
 

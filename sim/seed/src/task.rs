@@ -12,7 +12,7 @@ use host::arm::BoxFuture;
 use crate::panics::contained;
 use crate::ready::Runner;
 use crate::shared::Shared;
-use crate::world::{Body, EngineEvent, Env, Tap, World};
+use crate::world::{Body, EngineEvent, Env, TracingWaker, World};
 
 /// A task polled more often than this within one virtual second is considered livelocked.
 const LIVELOCK_POLLS: u64 = 1_000_000;
@@ -29,7 +29,7 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<TaskWaker>) {
-        if self.shared.is_here() {
+        if self.shared.is_current() {
             self.runner.wake_from_waker();
         }
     }
@@ -44,12 +44,12 @@ pub(crate) fn spawn(
     name: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let tap = world.env.observation.is_on().then(|| Tap::new(host));
+    let tap = world.env.observation.is_on().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
     world.env.scheduler.spawn(host, thread, name, |runner| Body {
         future,
         waker: Waker::from(Arc::new(TaskWaker { shared, runner })),
-        tap,
+        tracing_waker: tap,
     })
 }
 
@@ -75,7 +75,7 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
 
 /// Polls a task once, if it may run. Returns whether the task has finished.
 #[inline(always)]
-pub(crate) fn turn(shared: Shared, id: u64) -> bool {
+pub(crate) fn poll_task(shared: Shared, id: u64) -> bool {
     let mut world = shared.world();
     let World { env, cpus, .. } = &mut *world;
     if env.scheduler.task(id).is_done() {
@@ -90,15 +90,15 @@ pub(crate) fn turn(shared: Shared, id: u64) -> bool {
     let host = env.scheduler.task(id).host();
     let boot = env.hosts[host].boot();
     let injected_panic = env.scheduler.task_mut(id).take_injected_panic();
-    if let Some(line) = injected_panic {
+    if let Some(fault) = injected_panic {
         env.hosts[host].note_injected_panic();
-        env.faults.add_effects(line, 1);
+        env.faults.add_effects(fault, 1);
     }
     let mut body = env.scheduler.begin_poll(id);
     drop(world);
     let polled = contained(|| {
         assert!(injected_panic.is_none(), "a fault made this task panic");
-        match &body.tap {
+        match &body.tracing_waker {
             None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
             Some(tap) => tap.poll(&mut body.future, &body.waker),
         }

@@ -91,7 +91,7 @@ impl Verdict {
 }
 
 /// Implements `Serialize` and `Deserialize` for enums that appear in JSON as their keywords.
-macro_rules! written_as_words {
+macro_rules! serde_as_keyword {
     ($($kind:ident)+) => {
         $(impl Serialize for $kind {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -108,7 +108,7 @@ macro_rules! written_as_words {
         })+
     };
 }
-written_as_words!(Verdict Class Why);
+serde_as_keyword!(Verdict Class Why);
 
 /// Exit codes of the program.
 pub mod exit {

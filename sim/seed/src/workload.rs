@@ -15,7 +15,7 @@ use host::{Host, Members};
 use crate::event::{ClientEvent, OpEnd};
 use crate::mask::Mask;
 use crate::shared::Shared;
-pub use crate::world::{Urge, Urges};
+pub use crate::world::{RetryHint, RetryHints};
 
 /// A boxed future of a client.
 pub type ClientFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -34,9 +34,9 @@ pub trait Workload: Send + Sync {
 }
 
 /// Wraps a workload that the scenario marks with `before`.
-pub(crate) struct Before(pub Arc<dyn Workload>);
+pub(crate) struct SetupWorkload(pub Arc<dyn Workload>);
 
-impl Workload for Before {
+impl Workload for SetupWorkload {
     fn clients(&self) -> u64 {
         self.0.clients()
     }
@@ -53,16 +53,16 @@ impl Workload for Before {
 /// A setting that names a node's host: `n3` is 3, and the empty string is 0. A scenario is rejected
 /// if it names a host that is not in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Named(pub u64);
+pub struct HostParam(pub u64);
 
-impl Setting for Named {
+impl Setting for HostParam {
     const KIND: &'static str = "host";
 
-    fn parse(text: &str, _: &'static str) -> Result<Named, String> {
+    fn parse(text: &str, _: &'static str) -> Result<HostParam, String> {
         let number = text.trim().strip_prefix('n').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
         let number = number.or(text.is_empty().then_some(0));
         number
-            .map(Named)
+            .map(HostParam)
             .ok_or_else(|| format!("`{text}` is not a host name; use a name such as n3"))
     }
 
@@ -103,7 +103,7 @@ pub struct Client {
     pub(crate) mask: Arc<Mask>,
     pub(crate) shared: Shared,
     /// The index of the client's host among all hosts of the run.
-    pub(crate) at: usize,
+    pub(crate) host_index: usize,
 }
 
 /// Lets [`Load::untested`] distinguish a workload that faults starved from one that could never
@@ -114,12 +114,12 @@ pub struct RunProbe(Shared);
 impl RunProbe {
     /// The topics that clients have passed to [`Client::declare_topic`], sorted.
     pub fn topics(self) -> Vec<String> {
-        self.0.world_if_any().map_or(Vec::new(), |world| world.progress.topics())
+        self.0.try_world().map_or(Vec::new(), |world| world.progress.topics())
     }
 
     /// Whether any injected fault has had an effect so far.
     pub fn faults_had_effect(self) -> bool {
-        self.0.world_if_any().is_some_and(|world| world.env.faults.any_effect())
+        self.0.try_world().is_some_and(|world| world.env.faults.any_effect())
     }
 }
 
@@ -130,7 +130,7 @@ impl Client {
     pub fn real(host: Host, members: Members, number: u64) -> Client {
         let mask = Arc::default();
         let shared = Shared::empty();
-        Client { host, number, index: number, members, mask, shared, at: 0 }
+        Client { host, number, index: number, members, mask, shared, host_index: 0 }
     }
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
@@ -141,9 +141,9 @@ impl Client {
     /// Returns the retry behaviour that active faults currently request from this client. The
     /// caller is expected to apply it, so the call counts as an effect of the most recent of these
     /// faults.
-    pub fn urges(&self) -> Urges {
-        let Some(mut world) = self.shared.world_if_any() else { return Urges::default() };
-        world.env.faults.follow_urges(self.at)
+    pub fn urges(&self) -> RetryHints {
+        let Some(mut world) = self.shared.try_world() else { return RetryHints::default() };
+        world.env.faults.use_retry_hints(self.host_index)
     }
 
     /// Returns a handle for use in [`Load::untested`]. A client's behaviour must not depend on it.
@@ -153,17 +153,17 @@ impl Client {
 
     /// Declares that this client is going to write to `topic`, whether or not it will succeed.
     pub fn declare_topic(&self, topic: &str) {
-        if let Some(mut world) = self.shared.world_if_any() {
+        if let Some(mut world) = self.shared.try_world() {
             world.progress.declare_topic(topic);
         }
     }
 
     /// Completes at the next event whose name is in `names`. This lets a client wait for events of
     /// nodes and their hosts without being connected to them.
-    pub fn event(&self, words: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
+    pub fn event(&self, names: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.shared;
-        let place = shared.history().awaited.begin(words);
-        std::future::poll_fn(move |cx| shared.history().awaited.poll(place, cx))
+        let slot = shared.history().waiters.register(names);
+        std::future::poll_fn(move |cx| shared.history().waiters.poll(slot, cx))
     }
 
     /// Records the start of an operation.
@@ -202,3 +202,11 @@ impl Client {
         self.host.emit(ClientEvent::ReadBackFailed { client: self.number, key });
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::HostParam as Named;
+#[doc(hidden)]
+pub use self::RetryHint as Urge;
+#[doc(hidden)]
+pub use self::RetryHints as Urges;

@@ -8,7 +8,7 @@
 
 pub(crate) mod disk;
 mod fio;
-mod foreign;
+mod import;
 mod json;
 mod layout;
 pub(crate) mod link;

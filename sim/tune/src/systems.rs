@@ -20,10 +20,10 @@ const ALL: [&System; 6] =
     [&STORE, &etcd::ETCD, &hashicorp::CONSUL, &hashicorp::NOMAD, &kraft::KRAFT, &tikv::TIKV];
 
 /// Looks up a system by its `--for` name, ignoring case.
-pub fn named(word: &str) -> Result<&'static System, String> {
-    let found = ALL.into_iter().find(|system| system.word.eq_ignore_ascii_case(word));
+pub fn named(name: &str) -> Result<&'static System, String> {
+    let found = ALL.into_iter().find(|system| system.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| {
-        format!("unknown system; expected one of: {}", ALL.map(|system| system.word).join(", "))
+        format!("unknown system; expected one of: {}", ALL.map(|system| system.name).join(", "))
     })
 }
 
@@ -33,23 +33,24 @@ mod tests {
 
     use super::*;
 
-    fn today(system: &str, now: &str) -> Result<Timing, String> {
+    fn parse_now(system: &str, now: &str) -> Result<Timing, String> {
         let now: Vec<_> =
             now.split_terminator(',').map(|one| parse_setting(one).unwrap()).collect();
-        named(system)?.today(&now).map_err(|why| why.text)
+        named(system)?.current_timing(&now).map_err(|why| why.text)
     }
 
     #[test]
     fn every_candidate_is_valid_and_parses_from_its_displayed_form() {
         for system in ALL {
-            assert_eq!(today(system.word, ""), Ok(system.usual));
+            assert_eq!(parse_now(system.name, ""), Ok(system.defaults));
             for timing in (system.candidates)() {
                 let now: String =
                     (system.knobs)(timing).iter().map(|(k, v)| format!("{k}={v},")).collect();
-                assert_eq!(today(system.word, &now), Ok(timing), "{now}");
-                let ours = (system.ours)(timing);
+                assert_eq!(parse_now(system.name, &now), Ok(timing), "{now}");
+                let store_timing = (system.store_timing)(timing);
                 assert!(
-                    ours.tick <= ours.heartbeat && ours.heartbeat + ours.tick <= ours.election.min,
+                    store_timing.tick <= store_timing.heartbeat
+                        && store_timing.heartbeat + store_timing.tick <= store_timing.election.min,
                     "{now}"
                 );
             }
@@ -67,14 +68,15 @@ mod tests {
             ("tikv", "raft-heartbeat-ticks=10", "fewer"),
             ("store", "heartbeat=1s,election=1s", "shorter"),
         ] {
-            let told = today(system, now).unwrap_err();
-            assert!(told.contains(why), "{told}");
+            let error = parse_now(system, now).unwrap_err();
+            assert!(error.contains(why), "{error}");
         }
     }
 
     #[test]
     fn settings_are_formatted_in_each_systems_syntax() {
-        let written = |system, now| (named(system).unwrap().settings)(today(system, now).unwrap());
+        let written =
+            |system, now| (named(system).unwrap().format_settings)(parse_now(system, now).unwrap());
         assert_eq!(written("etcd", ""), "--heartbeat-interval=100 --election-timeout=1000");
         assert_eq!(written("consul", ""), "performance { raft_multiplier = 5 }");
         assert_eq!(written("nomad", ""), "server { raft_multiplier = 1 }");
@@ -84,7 +86,7 @@ mod tests {
         );
         let pasted = "--heartbeat-interval=200 --election-timeout=2000";
         assert_eq!(written("etcd", pasted), pasted);
-        let ticked = (etcd::ETCD.ours)(today("etcd", "election=1050").unwrap());
-        assert_eq!(ticked, Timing::of(100, 100, [1_000, 1_900]));
+        let ticked = (etcd::ETCD.store_timing)(parse_now("etcd", "election=1050").unwrap());
+        assert_eq!(ticked, Timing::from_ms(100, 100, [1_000, 1_900]));
     }
 }

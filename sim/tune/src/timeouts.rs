@@ -1,5 +1,5 @@
 //! Finds a heartbeat interval and an election timeout for the user's hosts. Settings are *stable*
-//! if no seed has an election, either from the hosts' own tail latencies or from any [`Trouble`].
+//! if no seed has an election, either from the hosts' own tail latencies or from any [`Disruption`].
 //! Among the stable settings, those with the shortest time without a leader after a crash are
 //! recommended, in the syntax of one of the [`systems`](crate::systems).
 //!
@@ -11,14 +11,14 @@
 //! Not modelled: snapshots, and any other work of a node besides writes; see `study --vary`.
 
 mod case;
+mod disruption;
 mod json;
 mod layout;
 mod outcome;
 mod run;
 mod search;
 mod trial;
-mod trouble;
 
+pub use disruption::Disruption;
 pub use outcome::TuneResult;
 pub use run::{TuneConfig, Tuner};
-pub use trouble::Trouble;

@@ -50,7 +50,7 @@ pub(super) fn parse(line: &str, is_stdout: bool) -> Result<Option<Printed>, Stri
         return event(line);
     }
     // stderr has tracebacks and shell traces, which quote the code that prints operations.
-    if (line.starts_with('{') && names_a_function(line)) || (is_stdout && is_misplaced(line)) {
+    if (line.starts_with('{') && has_f_field(line)) || (is_stdout && is_misplaced(line)) {
         return Err(format!("the line is not valid JSON; {EXPECTED}"));
     }
     Ok(None)
@@ -78,7 +78,7 @@ fn event_type(object: &Map<String, Value>) -> Option<&str> {
 }
 
 /// Whether `text` has a field `f`, in the syntax of JSON, Python, JavaScript or Ruby.
-fn names_a_function(text: &str) -> bool {
+fn has_f_field(text: &str) -> bool {
     let spellings = ["\"f\"", "'f'", "{f:", " f: ", ",f:", ":f=>"];
     spellings.iter().any(|spelling| text.contains(spelling))
 }
@@ -89,7 +89,7 @@ fn is_misplaced(line: &str) -> bool {
     let is_field =
         ["\"f\":", "\"f\" :", "'f':", "f: '"].iter().any(|field| line.starts_with(field));
     let rest = line.find('{').map_or("", |start| &line[start..]);
-    let is_list = line.starts_with('[') && line.ends_with("}]") && names_a_function(line);
+    let is_list = line.starts_with('[') && line.ends_with("}]") && has_f_field(line);
     is_field
         || is_list
         || json_object(rest).is_some_and(|o| o.contains_key("f") && is_operation(&o))
@@ -110,8 +110,8 @@ fn json_operation(line: &str, object: &Map<String, Value>) -> Result<Option<Prin
 
 fn event(line: &str) -> Result<Option<Printed>, String> {
     let Some(mut entry) = Entry::parse(line)? else { return Ok(None) };
-    entry.key = entry.key.map(numbers_as_numbers);
-    entry.value = numbers_as_numbers(entry.value);
+    entry.key = entry.key.map(normalise_numbers);
+    entry.value = normalise_numbers(entry.value);
     Ok(Some(Printed::Event(entry)))
 }
 
@@ -182,17 +182,17 @@ fn short_value(value: &Value) -> Datum {
         let canonical = parsed.to_string();
         (canonical == text && !parsed.is_string() && !parsed.is_null()).then_some(parsed)
     });
-    numbers_as_numbers(Datum::of(spelled.as_ref().unwrap_or(value)))
+    normalise_numbers(Datum::of(spelled.as_ref().unwrap_or(value)))
 }
 
 /// Converts strings that spell an integer to integers, at any depth, so that `"7"` equals `7`.
-fn numbers_as_numbers(value: Datum) -> Datum {
+fn normalise_numbers(value: Datum) -> Datum {
     match value {
         Datum::Text(text) => match text.parse::<i64>() {
             Ok(number) if number.to_string() == text => Datum::Int(number),
             _ => Datum::Text(text),
         },
-        Datum::List(items) => Datum::List(items.into_iter().map(numbers_as_numbers).collect()),
+        Datum::List(items) => Datum::List(items.into_iter().map(normalise_numbers).collect()),
         other => other,
     }
 }

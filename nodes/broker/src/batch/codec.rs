@@ -12,8 +12,8 @@ use super::{BatchError, gzip, lz4, snappy, zstd};
 
 /// Reserves space for `additional` bytes. Doubles the capacity as `Vec` does, but exceeds `cap`
 /// only if the bytes would not fit otherwise.
-fn grow(out: &mut Vec<u8>, more: usize, cap: usize) {
-    let needed = out.len() + more;
+fn grow(out: &mut Vec<u8>, additional: usize, cap: usize) {
+    let needed = out.len() + additional;
     if needed > out.capacity() {
         let wanted = out.capacity().saturating_mul(2).min(cap).max(needed);
         out.reserve_exact(wanted - out.len());
@@ -68,7 +68,7 @@ impl Codec {
     }
 
     /// Extracts the codec from a batch's attributes.
-    pub(super) fn of(attributes: i16) -> Result<Codec, BatchError> {
+    pub(super) fn from_attributes(attributes: i16) -> Result<Codec, BatchError> {
         let number = (attributes & 7) as usize;
         Codec::ALL.get(number).copied().ok_or(BatchError::UnsupportedCodec)
     }
@@ -79,49 +79,49 @@ impl Codec {
     }
 
     /// Compresses `bytes`.
-    pub(crate) fn pack(self, bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn compress(self, bytes: &[u8]) -> Vec<u8> {
         match self {
             Codec::None => bytes.to_vec(),
-            Codec::Gzip => gzip::pack(bytes),
-            Codec::Snappy => snappy::pack(bytes),
-            Codec::Lz4 => lz4::pack(bytes),
-            Codec::Zstd => zstd::pack(bytes),
+            Codec::Gzip => gzip::compress(bytes),
+            Codec::Snappy => snappy::compress(bytes),
+            Codec::Lz4 => lz4::compress(bytes),
+            Codec::Zstd => zstd::compress(bytes),
         }
     }
 
     /// Decompresses `bytes` and passes the output to `sink` in chunks. Fails if the output exceeds
     /// `cap` bytes. Takes the large-buffer lock if more than `max_buffered` bytes must be in memory
     /// together.
-    pub(super) fn pieces(
+    pub(super) fn decompress_chunks(
         self,
         bytes: &[u8],
         cap: usize,
-        at_once: usize,
+        max_buffered: usize,
         sink: Sink<'_>,
     ) -> Result<(), BatchError> {
         let mut left = cap;
-        let mut bounded = |piece: &[u8]| {
-            left = left.checked_sub(piece.len()).ok_or(BatchError::TooLarge)?;
-            sink(piece)
+        let mut bounded = |chunk: &[u8]| {
+            left = left.checked_sub(chunk.len()).ok_or(BatchError::TooLarge)?;
+            sink(chunk)
         };
         match self {
             Codec::None => bounded(bytes),
-            Codec::Gzip => gzip::unpack(bytes, &mut bounded),
-            Codec::Snappy => snappy::unpack(bytes, cap, at_once, &mut bounded),
-            Codec::Lz4 => lz4::unpack(bytes, &mut bounded),
-            Codec::Zstd => zstd::unpack(bytes, cap, at_once, &mut bounded),
+            Codec::Gzip => gzip::decompress(bytes, &mut bounded),
+            Codec::Snappy => snappy::decompress(bytes, cap, max_buffered, &mut bounded),
+            Codec::Lz4 => lz4::decompress(bytes, &mut bounded),
+            Codec::Zstd => zstd::decompress(bytes, cap, max_buffered, &mut bounded),
         }
     }
 
     /// Decompresses `bytes`. Fails if the output exceeds `cap` bytes.
-    pub(super) fn unpack(self, bytes: &[u8], cap: usize) -> Result<Cow<'_, [u8]>, BatchError> {
+    pub(super) fn decompress(self, bytes: &[u8], cap: usize) -> Result<Cow<'_, [u8]>, BatchError> {
         if self == Codec::None && bytes.len() <= cap {
             return Ok(Cow::Borrowed(bytes));
         }
         let mut out = Vec::new();
-        self.pieces(bytes, cap, cap, &mut |piece| {
-            grow(&mut out, piece.len(), cap);
-            out.extend_from_slice(piece);
+        self.decompress_chunks(bytes, cap, cap, &mut |chunk| {
+            grow(&mut out, chunk.len(), cap);
+            out.extend_from_slice(chunk);
             Ok(())
         })?;
         Ok(Cow::Owned(out))

@@ -11,23 +11,23 @@ use super::BatchError;
 use super::unpack::Sink;
 
 /// The number of bytes to decompress per read.
-const PIECE: usize = 4 << 10;
+const CHUNK_LEN: usize = 4 << 10;
 
-pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     let mut out = GzEncoder::new(Vec::with_capacity(bytes.len() / 2 + 64), Compression::default());
     out.write_all(bytes).and_then(|()| out.finish()).expect("writing to a Vec cannot fail")
 }
 
-pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
+pub(super) fn decompress(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
     let mut decoder = MultiGzDecoder::new(bytes);
-    let mut piece = [0; PIECE];
+    let mut chunk = [0; CHUNK_LEN];
     loop {
         match decoder
-            .read(&mut piece)
+            .read(&mut chunk)
             .map_err(|_| BatchError::Corrupt("a batch has invalid gzip data"))?
         {
             0 => return Ok(()),
-            n => sink(&piece[..n])?,
+            n => sink(&chunk[..n])?,
         }
     }
 }

@@ -18,85 +18,85 @@ const MAGIC: u32 = 0x184d_2204;
 /// The maximum back-reference distance, in bytes.
 const WINDOW: usize = 64 << 10;
 /// The maximum number of output bytes per input byte of a block.
-const GROWTH: usize = 255;
-const BROKEN: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
+const MAX_EXPANSION: usize = 255;
+const MALFORMED: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
 
 const INDEPENDENT: u8 = 0x20;
-const BLOCK_SUMS: u8 = 0x10;
+const BLOCK_CHECKSUMS: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
-const CONTENT_SUM: u8 = 0x04;
+const CONTENT_CHECKSUM: u8 = 0x04;
 const RESERVED: u8 = 0x02;
 const DICTIONARY: u8 = 0x01;
 /// The bit in a block's size field that marks the block as uncompressed.
-const PLAIN: u32 = 1 << 31;
+const UNCOMPRESSED: u32 = 1 << 31;
 
-pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB);
     let mut out = FrameEncoder::with_frame_info(info, Vec::with_capacity(bytes.len() / 2 + 64));
     out.write_all(bytes).expect("writing to a Vec cannot fail");
     out.finish().expect("writing to a Vec cannot fail")
 }
 
-pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
+pub(super) fn decompress(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
     let mut rest = bytes;
-    if word(&mut rest)? != MAGIC {
-        return Err(BROKEN);
+    if read_u32(&mut rest)? != MAGIC {
+        return Err(MALFORMED);
     }
-    let (&[flags, sizes], behind) = rest.split_first_chunk::<2>().ok_or(BROKEN)?;
+    let (&[flags, sizes], tail) = rest.split_first_chunk::<2>().ok_or(MALFORMED)?;
     if flags >> 6 != 1 || flags & (RESERVED | DICTIONARY) != 0 {
-        return Err(BROKEN);
+        return Err(MALFORMED);
     }
     let block_max = match sizes >> 4 & 7 {
         size @ 4..=7 => 1usize << (8 + 2 * size),
-        _ => return Err(BROKEN),
+        _ => return Err(MALFORMED),
     };
     // Skip the declared content size, if present, and the one-byte header checksum.
     let skip = if flags & CONTENT_SIZE != 0 { 9 } else { 1 };
-    rest = behind.get(skip..).ok_or(BROKEN)?;
+    rest = tail.get(skip..).ok_or(MALFORMED)?;
     let mut out = Vec::new();
     loop {
-        let size = word(&mut rest)?;
+        let size = read_u32(&mut rest)?;
         if size == 0 {
             break;
         }
-        let length = (size & !PLAIN) as usize;
+        let length = (size & !UNCOMPRESSED) as usize;
         if length > block_max || length > rest.len() {
-            return Err(BROKEN);
+            return Err(MALFORMED);
         }
-        let (block, behind) = rest.split_at(length);
-        rest = behind;
+        let (block, tail) = rest.split_at(length);
+        rest = tail;
         let linked = flags & INDEPENDENT == 0;
         // Keep only the output that the next block may refer back to.
         let window = if linked { out.len().min(WINDOW) } else { 0 };
         out.drain(..out.len() - window);
-        if size & PLAIN != 0 {
+        if size & UNCOMPRESSED != 0 {
             out.extend_from_slice(block);
         } else {
             append(block, block_max, &mut out)?;
         }
         sink(&out[window..])?;
-        if flags & BLOCK_SUMS != 0 {
-            word(&mut rest)?;
+        if flags & BLOCK_CHECKSUMS != 0 {
+            read_u32(&mut rest)?;
         }
     }
-    if flags & CONTENT_SUM != 0 {
-        word(&mut rest)?;
+    if flags & CONTENT_CHECKSUM != 0 {
+        read_u32(&mut rest)?;
     }
-    if rest.is_empty() { Ok(()) } else { Err(BROKEN) }
+    if rest.is_empty() { Ok(()) } else { Err(MALFORMED) }
 }
 
 /// Decompresses one block and appends it to `out`, which holds the window.
 fn append(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
     let window = out.len();
-    out.resize(window + block_max.min(block.len().saturating_mul(GROWTH)), 0);
+    out.resize(window + block_max.min(block.len().saturating_mul(MAX_EXPANSION)), 0);
     let (before, into) = out.split_at_mut(window);
-    let made = decompress_into_with_dict(block, into, before).map_err(|_| BROKEN)?;
-    out.truncate(window + made);
+    let written = decompress_into_with_dict(block, into, before).map_err(|_| MALFORMED)?;
+    out.truncate(window + written);
     Ok(())
 }
 
-fn word(rest: &mut &[u8]) -> Result<u32, BatchError> {
-    let (word, behind) = rest.split_first_chunk::<4>().ok_or(BROKEN)?;
-    *rest = behind;
+fn read_u32(rest: &mut &[u8]) -> Result<u32, BatchError> {
+    let (word, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED)?;
+    *rest = tail;
     Ok(u32::from_le_bytes(*word))
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 
 use super::walk::read;
-use super::{Batch, BatchError, Codec, HEADER, Limits, SUMMED};
+use super::{Batch, BatchError, CRC_DATA_START, Codec, HEADER_LEN, Limits};
 
 /// A decoded Kafka record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) struct Record {
 }
 
 /// Appends a zigzag varint: seven bits per byte, with the sign in the lowest bit.
-fn put(out: &mut Vec<u8>, value: i64) {
+fn put_varint(out: &mut Vec<u8>, value: i64) {
     let mut raw = zigzag(value);
     while raw >= 0x80 {
         out.push(raw as u8 | 0x80);
@@ -34,7 +34,7 @@ fn put(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Returns the encoded length of `value` as a zigzag varint.
-fn size(value: i64) -> usize {
+fn varint_len(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros() as usize;
     bits.div_ceil(7)
 }
@@ -56,9 +56,9 @@ pub(crate) struct Builder {
 
 impl Builder {
     /// Creates an empty batch with space for `capacity` bytes of records.
-    pub(crate) fn new(codec: Codec, room: usize) -> Builder {
-        let mut out = Vec::with_capacity(HEADER + room);
-        out.resize(HEADER, 0);
+    pub(crate) fn new(codec: Codec, capacity: usize) -> Builder {
+        let mut out = Vec::with_capacity(HEADER_LEN + capacity);
+        out.resize(HEADER_LEN, 0);
         Builder { codec, out, count: 0, base_timestamp: 0, max_timestamp: i64::MIN }
     }
 
@@ -68,7 +68,7 @@ impl Builder {
     }
 
     /// Returns an upper bound on the encoded size of a record with the given key and value lengths.
-    pub(crate) fn cost(key: usize, value: usize) -> usize {
+    pub(crate) fn max_record_len(key: usize, value: usize) -> usize {
         // Length, attributes, timestamp and offset deltas, key and value with their lengths, header
         // count.
         5 + 1 + 10 + 5 + 5 + key + 5 + value + 1
@@ -92,25 +92,25 @@ impl Builder {
         let key_length = length_of(key.map(<[u8]>::len));
         let value_length = length_of(value.map(|parts| parts.iter().map(|p| p.len()).sum()));
         let body = 1
-            + size(delta)
-            + size(i64::from(self.count))
-            + size(key_length)
-            + size(value_length)
+            + varint_len(delta)
+            + varint_len(i64::from(self.count))
+            + varint_len(key_length)
+            + varint_len(value_length)
             + 1
             + key_length.max(0) as usize
             + value_length.max(0) as usize;
         let out = &mut self.out;
-        put(out, body as i64);
+        put_varint(out, body as i64);
         out.push(0);
-        put(out, delta);
-        put(out, i64::from(self.count));
-        put(out, key_length);
+        put_varint(out, delta);
+        put_varint(out, i64::from(self.count));
+        put_varint(out, key_length);
         out.extend_from_slice(key.unwrap_or_default());
-        put(out, value_length);
+        put_varint(out, value_length);
         for part in value.unwrap_or_default() {
             out.extend_from_slice(part);
         }
-        put(out, 0);
+        put_varint(out, 0);
         self.count += 1;
     }
 
@@ -120,8 +120,8 @@ impl Builder {
         let mut out = match self.codec {
             Codec::None => self.out,
             codec => {
-                let mut out = vec![0; HEADER];
-                out.append(&mut codec.pack(&self.out[HEADER..]));
+                let mut out = vec![0; HEADER_LEN];
+                out.append(&mut codec.compress(&self.out[HEADER_LEN..]));
                 out
             }
         };
@@ -129,7 +129,7 @@ impl Builder {
         let length = (out.len() - super::LENGTH_END) as i32;
         let last = (self.count - 1).max(0);
         let max_timestamp = if self.count == 0 { -1 } else { self.max_timestamp };
-        let mut head = &mut out[..HEADER];
+        let mut head = &mut out[..HEADER_LEN];
         head.put_i64(0);
         head.put_i32(length);
         head.put_i32(-1);
@@ -143,14 +143,14 @@ impl Builder {
         head.put_i16(epoch);
         head.put_i32(sequence);
         head.put_i32(self.count);
-        summed(out)
+        with_checksum(out)
     }
 }
 
 /// Computes the checksum of an encoded batch and writes it into the header.
-pub(crate) fn summed(mut batch: Vec<u8>) -> Bytes {
-    let sum = crc32c::crc32c(&batch[SUMMED..]);
-    batch[SUMMED - 4..SUMMED].copy_from_slice(&sum.to_be_bytes());
+pub(crate) fn with_checksum(mut batch: Vec<u8>) -> Bytes {
+    let sum = crc32c::crc32c(&batch[CRC_DATA_START..]);
+    batch[CRC_DATA_START - 4..CRC_DATA_START].copy_from_slice(&sum.to_be_bytes());
     batch.into()
 }
 
@@ -158,8 +158,9 @@ pub(crate) fn summed(mut batch: Vec<u8>) -> Bytes {
 #[cfg(test)]
 pub(crate) fn encode(records: &[Record], codec: Codec, producer: Option<(i64, i16, i32)>) -> Bytes {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let room = records.iter().map(|r| Builder::cost(length(&r.key), length(&r.value))).sum();
-    let mut batch = Builder::new(codec, room);
+    let capacity =
+        records.iter().map(|r| Builder::max_record_len(length(&r.key), length(&r.value))).sum();
+    let mut batch = Builder::new(codec, capacity);
     for record in records {
         let value = record.value.as_ref().map(|v| [&v[..]]);
         batch.push(record.timestamp, record.key.as_deref(), value.as_ref().map(|v| &v[..]));
@@ -173,16 +174,16 @@ pub(crate) fn decode(batch: &Batch, limits: &Limits) -> Result<Vec<Record>, Batc
     let payload = batch.payload();
     let bytes = match header.codec()? {
         Codec::None => payload,
-        codec => codec.unpack(&payload, limits.unpacked)?.into_owned().into(),
+        codec => codec.decompress(&payload, limits.decompressed)?.into_owned().into(),
     };
     let mut records = Vec::new();
-    read(&bytes, header.count, |found| {
+    read(&bytes, header.count, |record| {
         let part = |range: &Option<Range<usize>>| range.clone().map(|range| bytes.slice(range));
         records.push(Record {
-            offset: header.base_offset.wrapping_add(found.offset),
-            timestamp: header.base_timestamp.wrapping_add(found.time),
-            key: part(&found.key),
-            value: part(&found.value),
+            offset: header.base_offset.wrapping_add(record.offset_delta),
+            timestamp: header.base_timestamp.wrapping_add(record.timestamp_delta),
+            key: part(&record.key),
+            value: part(&record.value),
         });
     })?;
     Ok(records)

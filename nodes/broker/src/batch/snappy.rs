@@ -7,82 +7,82 @@
 use snap::raw::{Decoder, Encoder, decompress_len};
 
 use super::BatchError;
-use super::unpack::{Sink, great};
+use super::unpack::{Sink, lock_large_buffer};
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The length of the xerial header: magic, version and minimum compatible version.
-const HEAD: usize = 16;
+const HEADER_LEN: usize = 16;
 /// The uncompressed block size that xerial's library uses.
 const BLOCK: usize = 32 << 10;
 /// The maximum expansion ratio. A three-byte copy element yields at most 64 bytes.
-const GROWTH: usize = 22;
-const BROKEN: BatchError = BatchError::Corrupt("a batch has invalid snappy data");
+const MAX_EXPANSION: usize = 22;
+const MALFORMED: BatchError = BatchError::Corrupt("a batch has invalid snappy data");
 
-pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD + bytes.len() / 2 + 64);
+pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEADER_LEN + bytes.len() / 2 + 64);
     out.extend_from_slice(MAGIC);
     out.extend_from_slice(&1i32.to_be_bytes());
     out.extend_from_slice(&1i32.to_be_bytes());
     for block in bytes.chunks(BLOCK) {
-        let packed =
+        let compressed =
             Encoder::new().compress_vec(block).expect("the block is within snappy's size limit");
-        out.extend_from_slice(&(packed.len() as i32).to_be_bytes());
-        out.extend_from_slice(&packed);
+        out.extend_from_slice(&(compressed.len() as i32).to_be_bytes());
+        out.extend_from_slice(&compressed);
     }
     out
 }
 
 /// Decompresses `bytes` into `sink`. A block's whole output must be in memory together. It may be
 /// at most `cap` bytes, and needs the large-buffer lock above `max_buffered` bytes.
-pub(super) fn unpack(
+pub(super) fn decompress(
     bytes: &[u8],
     cap: usize,
-    at_once: usize,
+    max_buffered: usize,
     sink: Sink<'_>,
 ) -> Result<(), BatchError> {
     let mut out = Vec::new();
-    let most = (cap, at_once);
+    let limits = (cap, max_buffered);
     if !bytes.starts_with(MAGIC) {
-        return block(bytes, most, &mut out, sink);
+        return decompress_block(bytes, limits, &mut out, sink);
     }
-    let mut rest = bytes.get(HEAD..).ok_or(BROKEN)?;
+    let mut rest = bytes.get(HEADER_LEN..).ok_or(MALFORMED)?;
     while !rest.is_empty() {
-        let (length, behind) = rest.split_first_chunk::<4>().ok_or(BROKEN)?;
-        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| BROKEN)?;
-        if length > behind.len() {
-            return Err(BROKEN);
+        let (length, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED)?;
+        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| MALFORMED)?;
+        if length > tail.len() {
+            return Err(MALFORMED);
         }
-        let (packed, behind) = behind.split_at(length);
-        block(packed, most, &mut out, sink)?;
-        rest = behind;
+        let (compressed, tail) = tail.split_at(length);
+        decompress_block(compressed, limits, &mut out, sink)?;
+        rest = tail;
     }
     Ok(())
 }
 
 /// Decompresses one raw block into `sink`, using `out` as a scratch buffer.
-fn block(
-    packed: &[u8],
-    (cap, at_once): (usize, usize),
+fn decompress_block(
+    compressed: &[u8],
+    (cap, max_buffered): (usize, usize),
     out: &mut Vec<u8>,
     sink: Sink<'_>,
 ) -> Result<(), BatchError> {
-    let makes = decompress_len(packed).map_err(|_| BROKEN)?;
-    if makes > packed.len().saturating_mul(GROWTH) {
-        return Err(BROKEN);
+    let declared_len = decompress_len(compressed).map_err(|_| MALFORMED)?;
+    if declared_len > compressed.len().saturating_mul(MAX_EXPANSION) {
+        return Err(MALFORMED);
     }
-    if makes > cap {
+    if declared_len > cap {
         return Err(BatchError::TooLarge);
     }
-    if makes > at_once {
-        let _turn = great();
-        let mut out = vec![0; makes];
-        return fill(packed, &mut out, sink);
+    if declared_len > max_buffered {
+        let _guard = lock_large_buffer();
+        let mut out = vec![0; declared_len];
+        return decompress_into(compressed, &mut out, sink);
     }
-    out.resize(makes, 0);
-    fill(packed, out, sink)
+    out.resize(declared_len, 0);
+    decompress_into(compressed, out, sink)
 }
 
-fn fill(packed: &[u8], out: &mut [u8], sink: Sink<'_>) -> Result<(), BatchError> {
-    let made = Decoder::new().decompress(packed, out).map_err(|_| BROKEN)?;
-    if made == out.len() { sink(out) } else { Err(BROKEN) }
+fn decompress_into(compressed: &[u8], out: &mut [u8], sink: Sink<'_>) -> Result<(), BatchError> {
+    let written = Decoder::new().decompress(compressed, out).map_err(|_| MALFORMED)?;
+    if written == out.len() { sink(out) } else { Err(MALFORMED) }
 }

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::*;
 
 const LIMITS: Limits =
-    Limits { batch: 1 << 20, unpacked: 1 << 20, at_once: 1 << 20, request: 1 << 20 };
+    Limits { batch: 1 << 20, decompressed: 1 << 20, buffered: 1 << 20, request: 1 << 20 };
 
 fn record() -> impl Strategy<Value = Record> {
     let bytes =
@@ -26,8 +26,8 @@ fn codec() -> impl Strategy<Value = Codec> {
     prop::sample::select(&Codec::ALL[..])
 }
 
-fn one(bytes: Bytes) -> Result<Batch, BatchError> {
-    Ok(batches(bytes, Trust::Producer, &LIMITS)?.remove(0))
+fn parse_one(bytes: Bytes) -> Result<Batch, BatchError> {
+    Ok(batches(bytes, Origin::Producer, &LIMITS)?.remove(0))
 }
 
 proptest! {
@@ -39,11 +39,11 @@ proptest! {
         at in 0i64..1 << 40,
         cut in any::<prop::sample::Index>(),
     ) {
-        let batch = one(encode(&records, codec, producer)).unwrap().stamped(at, 7);
+        let batch = parse_one(encode(&records, codec, producer)).unwrap().stamped(at, 7);
         prop_assert_eq!((batch.first(), batch.last()), (at, at + records.len() as i64 - 1));
         prop_assert_eq!(batch.header().count as usize, records.len());
-        let who = (batch.header().producer, batch.header().producer_epoch, batch.header().sequence);
-        prop_assert_eq!(who, producer.unwrap_or((-1, -1, -1)));
+        let producer_fields = (batch.header().producer, batch.header().producer_epoch, batch.header().sequence);
+        prop_assert_eq!(producer_fields, producer.unwrap_or((-1, -1, -1)));
         let latest = records.iter().map(|r| r.timestamp).max().unwrap();
         prop_assert_eq!(batch.header().max_timestamp, latest);
 
@@ -51,22 +51,22 @@ proptest! {
         // byte.
         let rope = batch.chunks();
         prop_assert_eq!(rope.len(), batch.len());
-        let shared = batches(rope.clone(), Trust::Peer, &LIMITS).unwrap();
+        let shared = batches(rope.clone(), Origin::Peer, &LIMITS).unwrap();
         let slices = |batch: &Batch| batch.chunks().parts().map(|p| p.as_ptr()).collect::<Vec<_>>();
         prop_assert_eq!(slices(&shared[0]), slices(&batch));
         let cut = cut.index(rope.len() as usize) as u64;
         let mut pieces = rope.slice(0, cut);
         pieces.extend(&rope.slice(cut, rope.len() - cut));
-        let again = batches(pieces, Trust::Peer, &LIMITS).unwrap();
+        let again = batches(pieces, Origin::Peer, &LIMITS).unwrap();
         prop_assert_eq!(again.len(), 1);
         prop_assert_eq!(again[0].header(), batch.header());
         prop_assert_eq!(again[0].chunks(), batch.chunks());
         prop_assert_eq!(again[0].detached(), again[0].clone());
 
         let read = decode(&again[0], &LIMITS).unwrap();
-        let wanted: Vec<_> =
+        let expected: Vec<_> =
             records.into_iter().zip(at..).map(|(r, offset)| Record { offset, ..r }).collect();
-        prop_assert_eq!(read, wanted);
+        prop_assert_eq!(read, expected);
     }
 }
 
@@ -76,19 +76,19 @@ fn only_peers_may_send_several_batches_or_a_truncated_last_one() {
     let first = encode(std::slice::from_ref(&record), Codec::None, None);
     let second = encode(&[record.clone(), record], Codec::Gzip, None);
     let both: Bytes = [&first[..], &second[..]].concat().into();
-    assert!(matches!(one(both.clone()), Err(BatchError::InvalidRecord(_))));
-    let stamped = |bytes: &Bytes, at| one(bytes.clone()).unwrap().stamped(at, 1).chunks();
+    assert!(matches!(parse_one(both.clone()), Err(BatchError::InvalidRecord(_))));
+    let stamped = |bytes: &Bytes, at| parse_one(bytes.clone()).unwrap().stamped(at, 1).chunks();
     let mut rope = stamped(&first, 5);
     rope.extend(&stamped(&second, 6));
     for cut in 0..=both.len() {
         let whole = usize::from(cut >= first.len()) + usize::from(cut == both.len());
-        let found = batches(both.slice(..cut), Trust::Peer, &LIMITS).unwrap();
+        let found = batches(both.slice(..cut), Origin::Peer, &LIMITS).unwrap();
         assert_eq!(found.len(), whole, "{cut}");
-        let found = batches(rope.slice(0, cut as u64), Trust::Peer, &LIMITS).unwrap();
+        let found = batches(rope.slice(0, cut as u64), Origin::Peer, &LIMITS).unwrap();
         assert_eq!(found.iter().map(Batch::first).collect::<Vec<_>>(), [5, 6][..whole], "{cut}");
     }
     for cut in 0..first.len() {
-        assert!(one(first.slice(..cut)).is_err(), "{cut}");
+        assert!(parse_one(first.slice(..cut)).is_err(), "{cut}");
     }
 }
 
@@ -98,7 +98,7 @@ fn invalid_batches_get_the_matching_error_code() {
     let with = |at: usize, bytes: &[u8]| {
         let mut out = good.to_vec();
         out[at..at + bytes.len()].copy_from_slice(bytes);
-        one(summed(out)).map_err(BatchError::code)
+        parse_one(with_checksum(out)).map_err(BatchError::code)
     };
     assert!(with(0, &[]).is_ok());
     let cases: &[(&str, usize, &[u8], i16)] = &[
@@ -125,7 +125,7 @@ fn invalid_batches_get_the_matching_error_code() {
     }
     let mut damaged = good.to_vec();
     damaged[70] ^= 1;
-    assert_eq!(one(damaged.into()).err().map(BatchError::code), Some(2));
+    assert_eq!(parse_one(damaged.into()).err().map(BatchError::code), Some(2));
 }
 
 #[test]
@@ -133,21 +133,21 @@ fn codecs_round_trip_and_enforce_the_size_limit() {
     let texts = [vec![], vec![7], b"abcabcabc".repeat(30_000), (0..=255).collect::<Vec<u8>>()];
     for codec in Codec::ALL {
         for text in &texts {
-            let packed = codec.pack(text);
+            let compressed = codec.compress(text);
             for cap in [text.len(), text.len() + 1, 1 << 20] {
-                let out = codec.unpack(&packed, cap).unwrap().into_owned();
+                let out = codec.decompress(&compressed, cap).unwrap().into_owned();
                 assert_eq!(&out, text, "{codec:?} {}", text.len());
                 assert!(out.capacity() <= cap.max(64), "{codec:?} {} {}", out.capacity(), cap);
             }
             if !text.is_empty() {
-                let short = codec.unpack(&packed, text.len() - 1);
+                let short = codec.decompress(&compressed, text.len() - 1);
                 assert_eq!(short.err(), Some(BatchError::TooLarge), "{codec:?}");
             }
             if codec != Codec::None {
-                for cut in 0..packed.len().min(200) {
+                for cut in 0..compressed.len().min(200) {
                     // Snappy framing has no end marker, so truncation between blocks yields a
                     // prefix.
-                    if let Ok(out) = codec.unpack(&packed[..cut], 1 << 20) {
+                    if let Ok(out) = codec.decompress(&compressed[..cut], 1 << 20) {
                         assert!(
                             codec == Codec::Snappy && text.starts_with(&out),
                             "{codec:?} {cut}"
@@ -160,41 +160,42 @@ fn codecs_round_trip_and_enforce_the_size_limit() {
 }
 
 /// Builds a batch of `count` identical records, compressed with `compress`.
-fn repeated(count: i32, value: usize, pack: impl Fn(&[u8]) -> Vec<u8>, codec: Codec) -> Bytes {
+fn repeated(count: i32, value: usize, compress: impl Fn(&[u8]) -> Vec<u8>, codec: Codec) -> Bytes {
     let mut batch = Builder::new(Codec::None, 0);
     (0..count).for_each(|_| batch.push(0, None, Some(&[&vec![b'v'; value]])));
     let plain = batch.finish(None);
-    let mut out = plain[..HEADER].to_vec();
-    out.extend_from_slice(&pack(&plain[HEADER..]));
+    let mut out = plain[..HEADER_LEN].to_vec();
+    out.extend_from_slice(&compress(&plain[HEADER_LEN..]));
     let length = (out.len() - LENGTH_END) as i32;
     out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
     out[22] = codec.bits() as u8;
-    summed(out)
+    with_checksum(out)
 }
 
 #[test]
 fn wire_size_and_decompressed_size_have_separate_limits() {
-    let limits = Limits { batch: 64 << 10, unpacked: 4 << 20, at_once: 1 << 20, request: 1 << 20 };
-    let told = |bytes: Bytes| {
-        let told = batches(bytes, Trust::Producer, &limits);
-        told.map(|batches| batches[0].header().count).map_err(BatchError::code)
+    let limits =
+        Limits { batch: 64 << 10, decompressed: 4 << 20, buffered: 1 << 20, request: 1 << 20 };
+    let parse = |bytes: Bytes| {
+        let parse = batches(bytes, Origin::Producer, &limits);
+        parse.map(|batches| batches[0].header().count).map_err(BatchError::code)
     };
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let of = |count| repeated(count, 500, |bytes| codec.pack(bytes), codec);
+        let of = |count| repeated(count, 500, |bytes| codec.compress(bytes), codec);
         // Snappy expands one byte to at most 22.
         let many = if codec == Codec::Snappy { 2000 } else { 6000 };
-        assert_eq!(told(of(many)), Ok(many), "{codec:?}");
-        assert_eq!(told(of(9000)), Err(10), "{codec:?}");
+        assert_eq!(parse(of(many)), Ok(many), "{codec:?}");
+        assert_eq!(parse(of(9000)), Err(10), "{codec:?}");
     }
     let plain = |value| repeated(1, value, <[u8]>::to_vec, Codec::None);
-    assert_eq!(told(plain(60 << 10)), Ok(1));
-    assert_eq!(told(plain(65 << 10)), Err(10));
+    assert_eq!(parse(plain(60 << 10)), Ok(1));
+    assert_eq!(parse(plain(65 << 10)), Err(10));
 }
 
 #[test]
 fn zstd_windows_up_to_128_mib_are_accepted() {
     use std::io::Write;
-    let limits = Limits { at_once: 1 << 20, unpacked: 4 << 20, ..LIMITS };
+    let limits = Limits { buffered: 1 << 20, decompressed: 4 << 20, ..LIMITS };
     let with = |log: u32, count: i32| {
         let pack = |bytes: &[u8]| {
             let mut out = ::zstd::stream::write::Encoder::new(Vec::new(), 1).unwrap();
@@ -204,8 +205,8 @@ fn zstd_windows_up_to_128_mib_are_accepted() {
         };
         let bytes = repeated(count, 1000, pack, Codec::Zstd);
         // The frame declares this window size regardless of its content.
-        assert_eq!(u32::from(bytes[HEADER + 5] >> 3) + 10, log);
-        batches(bytes, Trust::Producer, &limits).map(|_| ()).map_err(BatchError::code)
+        assert_eq!(u32::from(bytes[HEADER_LEN + 5] >> 3) + 10, log);
+        batches(bytes, Origin::Producer, &limits).map(|_| ()).map_err(BatchError::code)
     };
     assert_eq!(with(27, 900), Ok(()));
     assert_eq!(with(28, 900), Err(2));
@@ -221,16 +222,20 @@ fn large_buffers_take_the_global_lock() {
     let text = vec![b'x'; 3 << 20];
     let zstd = ::zstd::stream::encode_all(&text[..], 22).unwrap();
     let snappy = snap::raw::Encoder::new().compress_vec(&text).unwrap();
-    for (codec, packed) in [(Codec::Zstd, zstd), (Codec::Snappy, snappy)] {
-        let mut made = 0;
-        let mut alone = |piece: &[u8]| {
-            assert!(matches!(unpack::GREAT.try_lock(), Err(TryLockError::WouldBlock)));
-            made += piece.len();
+    for (codec, compressed) in [(Codec::Zstd, zstd), (Codec::Snappy, snappy)] {
+        let mut output_len = 0;
+        let mut assert_locked = |piece: &[u8]| {
+            assert!(matches!(unpack::LARGE_BUFFER_LOCK.try_lock(), Err(TryLockError::WouldBlock)));
+            output_len += piece.len();
             Ok(())
         };
-        assert_eq!(codec.pieces(&packed, 4 << 20, 1 << 20, &mut alone), Ok(()), "{codec:?}");
-        assert_eq!(made, text.len());
-        let short = codec.pieces(&packed, 2 << 20, 1 << 20, &mut |_| Ok(()));
+        assert_eq!(
+            codec.decompress_chunks(&compressed, 4 << 20, 1 << 20, &mut assert_locked),
+            Ok(()),
+            "{codec:?}"
+        );
+        assert_eq!(output_len, text.len());
+        let short = codec.decompress_chunks(&compressed, 2 << 20, 1 << 20, &mut |_| Ok(()));
         assert_eq!(short, Err(BatchError::TooLarge), "{codec:?}");
     }
 }
@@ -239,10 +244,10 @@ fn large_buffers_take_the_global_lock() {
 fn snappy_accepts_raw_and_framed_input() {
     let text = b"one two three one two three".repeat(100);
     let raw = snap::raw::Encoder::new().compress_vec(&text).unwrap();
-    assert_eq!(Codec::Snappy.unpack(&raw, 1 << 20).unwrap(), &text[..]);
-    let framed = Codec::Snappy.pack(&text);
+    assert_eq!(Codec::Snappy.decompress(&raw, 1 << 20).unwrap(), &text[..]);
+    let framed = Codec::Snappy.compress(&text);
     assert_eq!(&framed[..8], b"\x82SNAPPY\0");
-    assert_eq!(Codec::Snappy.unpack(&framed, 1 << 20).unwrap(), &text[..]);
+    assert_eq!(Codec::Snappy.decompress(&framed, 1 << 20).unwrap(), &text[..]);
 }
 
 #[test]
@@ -252,17 +257,17 @@ fn lz4_frames_from_other_encoders_are_accepted() {
     let text = b"some text that repeats itself, ".repeat(9000);
     for mode in [BlockMode::Independent, BlockMode::Linked] {
         for size in [BlockSize::Max64KB, BlockSize::Max4MB] {
-            for sums in [false, true] {
+            for checksums in [false, true] {
                 let info = FrameInfo::new()
                     .block_mode(mode)
                     .block_size(size)
-                    .block_checksums(sums)
-                    .content_checksum(sums)
-                    .content_size(sums.then_some(text.len() as u64));
+                    .block_checksums(checksums)
+                    .content_checksum(checksums)
+                    .content_size(checksums.then_some(text.len() as u64));
                 let mut out = FrameEncoder::with_frame_info(info, Vec::new());
                 out.write_all(&text).unwrap();
-                let packed = out.finish().unwrap();
-                assert_eq!(Codec::Lz4.unpack(&packed, 1 << 20).unwrap(), &text[..]);
+                let compressed = out.finish().unwrap();
+                assert_eq!(Codec::Lz4.decompress(&compressed, 1 << 20).unwrap(), &text[..]);
             }
         }
     }
@@ -274,21 +279,21 @@ fn size_declared_by_a_frame_is_not_allocated() {
     let mut lz4 = vec![0x04, 0x22, 0x4d, 0x18, 0x68, 0x70];
     lz4.extend_from_slice(&(1u64 << 30).to_le_bytes());
     lz4.extend_from_slice(&[0, 2, 0, 0, 0, 0x10, b'x', 0, 0, 0, 0]);
-    let out = Codec::Lz4.unpack(&lz4, 1 << 20).unwrap().into_owned();
+    let out = Codec::Lz4.decompress(&lz4, 1 << 20).unwrap().into_owned();
     assert_eq!(out, b"x");
     assert!(out.capacity() <= 2 * 255);
     // A zstd frame that declares 1 GiB and has one raw block of one byte.
     let zstd = b"\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x40\x09\x00\x00x";
-    assert_eq!(Codec::Zstd.unpack(zstd, 1 << 20).err(), Some(BatchError::TooLarge));
-    assert!(matches!(Codec::Zstd.unpack(zstd, 2 << 30), Err(BatchError::Corrupt(_))));
+    assert_eq!(Codec::Zstd.decompress(zstd, 1 << 20).err(), Some(BatchError::TooLarge));
+    assert!(matches!(Codec::Zstd.decompress(zstd, 2 << 30), Err(BatchError::Corrupt(_))));
     // RLE blocks that each expand from four bytes to 128 KiB, up to the limit.
     let mut rle = b"\x28\xb5\x2f\xfd\x00\x38".to_vec();
     for _ in 0..9 {
         rle.extend_from_slice(&[0x02, 0x00, 0x10, b'y']);
     }
     rle.extend_from_slice(&[0x03, 0x00, 0x10, b'y']);
-    assert_eq!(Codec::Zstd.unpack(&rle, 10 * (128 << 10)).unwrap().len(), 10 * (128 << 10));
-    assert_eq!(Codec::Zstd.unpack(&rle, 9 * (128 << 10)).err(), Some(BatchError::TooLarge));
+    assert_eq!(Codec::Zstd.decompress(&rle, 10 * (128 << 10)).unwrap().len(), 10 * (128 << 10));
+    assert_eq!(Codec::Zstd.decompress(&rle, 9 * (128 << 10)).err(), Some(BatchError::TooLarge));
 }
 
 proptest! {
@@ -304,11 +309,11 @@ proptest! {
         cap in 0usize..5000,
     ) {
         let bytes = [head, &body].concat();
-        if let Ok(out) = codec.unpack(&bytes, cap) {
+        if let Ok(out) = codec.decompress(&bytes, cap) {
             prop_assert!(out.len() <= cap);
             prop_assert!(out.into_owned().capacity() <= cap.max(64));
         }
-        let _ = batches(bytes.clone(), Trust::Peer, &LIMITS);
-        let _ = batches(bytes, Trust::Producer, &LIMITS);
+        let _ = batches(bytes.clone(), Origin::Peer, &LIMITS);
+        let _ = batches(bytes, Origin::Producer, &LIMITS);
     }
 }

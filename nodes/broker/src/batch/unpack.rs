@@ -10,9 +10,9 @@ pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchError>;
 /// Allows only one decompression with a large buffer at a time, to bound memory use. The lock holds
 /// no data, so it passes no information between threads. A thread that blocks on it would otherwise
 /// be just as busy with its own batch.
-pub(super) static GREAT: Mutex<()> = Mutex::new(());
+pub(super) static LARGE_BUFFER_LOCK: Mutex<()> = Mutex::new(());
 
 /// Acquires the lock that permits a large decompression buffer.
-pub(super) fn great() -> MutexGuard<'static, ()> {
-    GREAT.lock().unwrap_or_else(PoisonError::into_inner)
+pub(super) fn lock_large_buffer() -> MutexGuard<'static, ()> {
+    LARGE_BUFFER_LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }

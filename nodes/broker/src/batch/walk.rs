@@ -12,7 +12,7 @@ use super::{Batch, BatchError, Limits};
 
 /// The record field that the parser expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum Field {
     Length,
     Time,
     Offset,
@@ -25,63 +25,69 @@ enum Next {
 
 /// The offset, timestamp and field positions of a parsed record.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct ParsedRecord {
     /// The record's zero-based index in the batch.
-    at: i32,
+    index: i32,
     /// The record's offset and timestamp, relative to the batch's base values.
-    pub(super) offset: i64,
-    pub(super) time: i64,
+    pub(super) offset_delta: i64,
+    pub(super) timestamp_delta: i64,
     /// The byte ranges of the key and value in the decompressed payload, or `None` if null.
     pub(super) key: Option<Range<usize>>,
     pub(super) value: Option<Range<usize>>,
 }
 
 /// The state of the streaming record parser.
-struct Walk<F> {
+struct RecordParser<F> {
     count: i32,
     /// Whether offsets may have gaps, as in a compacted topic.
-    gaps: bool,
+    allows_gaps: bool,
     /// The record being parsed, or the next one.
-    record: Found,
+    record: ParsedRecord,
     /// The number of bytes consumed so far.
-    passed: usize,
-    next: Next,
+    consumed: usize,
+    next: Field,
     /// The bytes that remain in the current record, not counting `skip`.
-    left: usize,
+    remaining: usize,
     /// The bytes to skip before the next field.
     skip: usize,
     /// The varint being parsed: its value so far and the number of bits read.
-    number: (u64, u32),
+    varint: (u64, u32),
     headers: i64,
     /// Called for each parsed record.
-    each: F,
+    on_record: F,
 }
 
-const BROKEN: BatchError = BatchError::InvalidRecord("a record is malformed");
-const MORE: BatchError =
+const MALFORMED: BatchError = BatchError::InvalidRecord("a record is malformed");
+const TOO_MANY_RECORDS: BatchError =
     BatchError::InvalidRecord("a batch has more records than its header declares");
-const FEWER: BatchError =
+const TOO_FEW_RECORDS: BatchError =
     BatchError::InvalidRecord("a batch has fewer records than its header declares");
 
 /// Decompresses and validates the records of a batch, calling `on_record` for each.
 pub(super) fn walk(
     batch: &Batch,
     limits: &Limits,
-    each: impl FnMut(&Found),
+    on_record: impl FnMut(&ParsedRecord),
 ) -> Result<(), BatchError> {
-    let mut walk = Walk::new(batch.header().count, each);
+    let mut walk = RecordParser::new(batch.header().count, on_record);
     let codec = batch.header().codec()?;
-    let most = limits.unpacked;
-    let at_once = limits.at_once;
-    codec.pieces(&batch.payload(), most, at_once, &mut |piece| walk.take(piece))?;
-    walk.end()
+    let max_len = limits.decompressed;
+    let max_buffered = limits.buffered;
+    codec.decompress_chunks(&batch.payload(), max_len, max_buffered, &mut |chunk| {
+        walk.feed(chunk)
+    })?;
+    walk.finish()
 }
 
 /// Parses `count` uncompressed records. Gaps in their offsets are allowed.
-pub(super) fn read(bytes: &[u8], count: i32, each: impl FnMut(&Found)) -> Result<(), BatchError> {
-    let mut walk = Walk { gaps: true, ..Walk::new(count, each) };
-    walk.take(bytes)?;
-    walk.end()
+pub(super) fn read(
+    bytes: &[u8],
+    count: i32,
+    on_record: impl FnMut(&ParsedRecord),
+) -> Result<(), BatchError> {
+    let mut walk = RecordParser { allows_gaps: true, ..RecordParser::new(count, on_record) };
+    walk.feed(bytes)?;
+    walk.finish()
 }
 
 /// Returns the timestamp and offset of the first record at or after `ms` (since the Unix epoch).
@@ -90,18 +96,18 @@ pub(super) fn read(bytes: &[u8], count: i32, each: impl FnMut(&Found)) -> Result
 pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64) {
     let header = batch.header();
     let mut found = None;
-    let look = |record: &Found| {
-        let time = header.base_timestamp.wrapping_add(record.time);
+    let visit = |record: &ParsedRecord| {
+        let time = header.base_timestamp.wrapping_add(record.timestamp_delta);
         if found.is_none() && time >= ms {
-            found = Some((time, header.base_offset.wrapping_add(record.offset)));
+            found = Some((time, header.base_offset.wrapping_add(record.offset_delta)));
         }
     };
-    let _ = walk(batch, limits, look);
+    let _ = walk(batch, limits, visit);
     found.unwrap_or((header.max_timestamp, header.base_offset))
 }
 
 /// Reads a varint of at most four bytes. Returns `None` if it is longer or incomplete.
-fn short(bytes: &[u8], at: &mut usize) -> Option<i64> {
+fn read_short_varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let mut raw = 0;
     let mut shift = 0;
     for byte in bytes.get(*at..)?.iter().take(4) {
@@ -115,62 +121,74 @@ fn short(bytes: &[u8], at: &mut usize) -> Option<i64> {
     None
 }
 
-impl<F: FnMut(&Found)> Walk<F> {
-    fn new(count: i32, each: F) -> Walk<F> {
-        let next = Next::Length;
-        let number = (0, 0);
-        let record = Found::default();
-        let gaps = false;
-        let passed = 0;
-        let left = 0;
+impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
+    fn new(count: i32, on_record: F) -> RecordParser<F> {
+        let next = Field::Length;
+        let varint = (0, 0);
+        let record = ParsedRecord::default();
+        let allows_gaps = false;
+        let consumed = 0;
+        let remaining = 0;
         let skip = 0;
         let headers = 0;
-        Walk { count, gaps, record, passed, next, left, skip, number, headers, each }
+        RecordParser {
+            count,
+            allows_gaps,
+            record,
+            consumed,
+            next,
+            remaining,
+            skip,
+            varint,
+            headers,
+            on_record,
+        }
     }
 
     /// Checks that the input ended after the declared number of records.
-    fn end(&self) -> Result<(), BatchError> {
-        let between = self.next == Next::Length && self.number.1 == 0;
-        if between && self.record.at == self.count { Ok(()) } else { Err(FEWER) }
+    fn finish(&self) -> Result<(), BatchError> {
+        let between = self.next == Field::Length && self.varint.1 == 0;
+        if between && self.record.index == self.count { Ok(()) } else { Err(TOO_FEW_RECORDS) }
     }
 
     /// Parses the next chunk of record data.
-    fn take(&mut self, piece: &[u8]) -> Result<(), BatchError> {
-        let mut rest = piece;
+    fn feed(&mut self, chunk: &[u8]) -> Result<(), BatchError> {
+        let mut rest = chunk;
         while !rest.is_empty() {
             if self.skip > 0 {
                 let skipped = self.skip.min(rest.len());
                 (self.skip, rest) = (self.skip - skipped, &rest[skipped..]);
-                self.passed += skipped;
-                self.end_if_over()?;
+                self.consumed += skipped;
+                self.finish_record_if_complete()?;
                 continue;
             }
-            if self.next == Next::Length
-                && self.number.1 == 0
-                && let Some(length) = self.whole(rest)
+            if self.next == Field::Length
+                && self.varint.1 == 0
+                && let Some(length) = self.try_parse_record(rest)
             {
                 rest = &rest[length..];
                 continue;
             }
             let byte = rest[0];
             rest = &rest[1..];
-            self.passed += 1;
-            if self.next != Next::Length {
-                self.left = self.left.checked_sub(1).ok_or(BROKEN)?;
+            self.consumed += 1;
+            if self.next != Field::Length {
+                self.remaining = self.remaining.checked_sub(1).ok_or(MALFORMED)?;
             }
-            let (bits, shift) = self.number;
+            let (bits, shift) = self.varint;
             let more = u64::from(byte & 0x7f);
             // A varint has at most five bytes for 32 bits and ten for 64. The last byte must not
             // overflow.
-            let (last, room) = if self.next == Next::Time { (63, 1) } else { (28, 15) };
-            if shift > last || (shift == last && more > room) {
-                return Err(BROKEN);
+            let (last_shift, max_last_byte) =
+                if self.next == Field::Time { (63, 1) } else { (28, 15) };
+            if shift > last_shift || (shift == last_shift && more > max_last_byte) {
+                return Err(MALFORMED);
             }
-            self.number = (bits | more << shift, shift + 7);
+            self.varint = (bits | more << shift, shift + 7);
             if byte < 0x80 {
-                let raw = std::mem::take(&mut self.number).0;
-                self.number((raw >> 1) as i64 ^ -((raw & 1) as i64))?;
-                self.end_if_over()?;
+                let raw = std::mem::take(&mut self.varint).0;
+                self.on_varint((raw >> 1) as i64 ^ -((raw & 1) as i64))?;
+                self.finish_record_if_complete()?;
             }
         }
         Ok(())
@@ -178,83 +196,89 @@ impl<F: FnMut(&Found)> Walk<F> {
 
     /// Fast path for a complete record with short varints and no headers, which is the usual case.
     /// Returns the record's length, or `None` if it must be parsed field by field.
-    fn whole(&mut self, bytes: &[u8]) -> Option<usize> {
+    fn try_parse_record(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
-        let length = usize::try_from(short(bytes, &mut at)?).ok()?;
-        let begin = self.passed;
+        let length = usize::try_from(read_short_varint(bytes, &mut at)?).ok()?;
+        let begin = self.consumed;
         let end = at + length;
         let bytes = bytes.get(..end)?;
         // Skip the attributes byte, which Kafka does not use yet.
         at += 1;
-        let time = short(bytes, &mut at)?;
-        let offset = short(bytes, &mut at)?;
+        let time = read_short_varint(bytes, &mut at)?;
+        let offset = read_short_varint(bytes, &mut at)?;
         let mut field = || {
-            let length = short(bytes, &mut at)?;
+            let length = read_short_varint(bytes, &mut at)?;
             let from = at;
             at += usize::try_from(length.max(0)).ok()?;
             (length >= -1).then(|| (length >= 0).then(|| begin + from..begin + at))
         };
         let key = field()?;
         let value = field()?;
-        let is_usual = short(bytes, &mut at)? == 0 && at == end;
-        let is_next =
-            self.record.at < self.count && (self.gaps || offset == i64::from(self.record.at));
+        let is_usual = read_short_varint(bytes, &mut at)? == 0 && at == end;
+        let is_next = self.record.index < self.count
+            && (self.allows_gaps || offset == i64::from(self.record.index));
         if !is_usual || !is_next {
             return None;
         }
-        self.record = Found { at: self.record.at, offset, time, key, value };
-        (self.each)(&self.record);
-        self.record.at += 1;
-        self.passed += end;
+        self.record = ParsedRecord {
+            index: self.record.index,
+            offset_delta: offset,
+            timestamp_delta: time,
+            key,
+            value,
+        };
+        (self.on_record)(&self.record);
+        self.record.index += 1;
+        self.consumed += end;
         Some(end)
     }
 
     /// Handles a complete varint as the value of the expected field.
-    fn number(&mut self, number: i64) -> Result<(), BatchError> {
+    fn on_varint(&mut self, number: i64) -> Result<(), BatchError> {
         self.next = match self.next {
-            Next::Length if self.record.at == self.count => return Err(MORE),
-            Next::Length => {
-                self.left = usize::try_from(number).map_err(|_| BROKEN)?;
+            Field::Length if self.record.index == self.count => return Err(TOO_MANY_RECORDS),
+            Field::Length => {
+                self.remaining = usize::try_from(number).map_err(|_| MALFORMED)?;
                 // Skip the attributes byte, which Kafka does not use yet.
-                self.leave_out(1)?;
-                Next::Time
+                self.skip_bytes(1)?;
+                Field::Time
             }
-            Next::Time => {
-                self.record.time = number;
-                Next::Offset
+            Field::Time => {
+                self.record.timestamp_delta = number;
+                Field::Offset
             }
-            Next::Offset if number != i64::from(self.record.at) && !self.gaps => {
+            Field::Offset if number != i64::from(self.record.index) && !self.allows_gaps => {
                 return Err(BatchError::InvalidRecord("a batch's offsets are not consecutive"));
             }
-            Next::Offset => {
-                self.record.offset = number;
-                Next::Key
+            Field::Offset => {
+                self.record.offset_delta = number;
+                Field::Key
             }
-            Next::Key => {
+            Field::Key => {
                 self.record.key = self.field(number)?;
-                Next::Value
+                Field::Value
             }
-            Next::Value => {
+            Field::Value => {
                 self.record.value = self.field(number)?;
-                Next::Headers
+                Field::Headers
             }
-            Next::Headers => {
+            Field::Headers => {
                 self.headers = number;
                 // A record header takes at least two bytes.
-                if number < 0 || number as usize > self.left / 2 {
-                    return Err(BROKEN);
+                if number < 0 || number as usize > self.remaining / 2 {
+                    return Err(MALFORMED);
                 }
-                Next::HeaderKey
+                Field::HeaderKey
             }
-            Next::HeaderKey if number < 0 => return Err(BROKEN),
-            Next::HeaderKey => {
+            Field::HeaderKey if number < 0 => return Err(MALFORMED),
+            Field::HeaderKey => {
                 self.field(number)?;
-                Next::HeaderValue
+                Field::HeaderValue
             }
-            Next::HeaderValue => {
+            Field::HeaderValue => {
                 self.field(number)?;
                 self.headers -= 1;
-                Next::HeaderKey
+                Field::HeaderKey
             }
         };
         Ok(())
@@ -265,27 +289,27 @@ impl<F: FnMut(&Found)> Walk<F> {
         if length == -1 {
             return Ok(None);
         }
-        let length = usize::try_from(length).map_err(|_| BROKEN)?;
-        self.leave_out(length)?;
-        Ok(Some(self.passed..self.passed + length))
+        let length = usize::try_from(length).map_err(|_| MALFORMED)?;
+        self.skip_bytes(length)?;
+        Ok(Some(self.consumed..self.consumed + length))
     }
 
-    fn leave_out(&mut self, bytes: usize) -> Result<(), BatchError> {
-        self.left = self.left.checked_sub(bytes).ok_or(BROKEN)?;
+    fn skip_bytes(&mut self, bytes: usize) -> Result<(), BatchError> {
+        self.remaining = self.remaining.checked_sub(bytes).ok_or(MALFORMED)?;
         self.skip = bytes;
         Ok(())
     }
 
     /// Finishes the current record if its last header has been consumed.
-    fn end_if_over(&mut self) -> Result<(), BatchError> {
-        if self.next != Next::HeaderKey || self.headers > 0 || self.skip > 0 {
+    fn finish_record_if_complete(&mut self) -> Result<(), BatchError> {
+        if self.next != Field::HeaderKey || self.headers > 0 || self.skip > 0 {
             return Ok(());
         }
-        if self.left > 0 {
-            return Err(BROKEN);
+        if self.remaining > 0 {
+            return Err(MALFORMED);
         }
-        (self.each)(&self.record);
-        (self.record.at, self.next) = (self.record.at + 1, Next::Length);
+        (self.on_record)(&self.record);
+        (self.record.index, self.next) = (self.record.index + 1, Field::Length);
         Ok(())
     }
 }
@@ -298,13 +322,13 @@ mod tests {
     use super::*;
 
     /// Parses records from `chunks` and returns the index and timestamp delta of each.
-    fn walked(count: i32, pieces: &[&[u8]]) -> Result<Vec<(i32, i64)>, BatchError> {
-        let mut told = Vec::new();
-        let each = |record: &Found| told.push((record.at, record.time));
-        let mut walk = Walk::new(count, each);
-        pieces.iter().try_for_each(|piece| walk.take(piece))?;
-        walk.end()?;
-        Ok(told)
+    fn parse_chunks(count: i32, chunks: &[&[u8]]) -> Result<Vec<(i32, i64)>, BatchError> {
+        let mut parsed = Vec::new();
+        let on_record = |record: &ParsedRecord| parsed.push((record.index, record.timestamp_delta));
+        let mut walk = RecordParser::new(count, on_record);
+        chunks.iter().try_for_each(|chunk| walk.feed(chunk))?;
+        walk.finish()?;
+        Ok(parsed)
     }
 
     proptest! {
@@ -323,19 +347,19 @@ mod tests {
                     ..Record::default()
                 })
                 .collect();
-            let mut bytes = encode(&made, Codec::None, None)[super::super::HEADER..].to_vec();
+            let mut bytes = encode(&made, Codec::None, None)[super::super::HEADER_LEN..].to_vec();
             let count = made.len() as i32;
             let times: Vec<_> = (0..).zip(records.iter().map(|r| r.0 - records[0].0)).collect();
-            prop_assert_eq!(walked(count, &[&bytes]), Ok(times));
-            prop_assert_eq!(walked(count + 1, &[&bytes]), Err(FEWER));
-            prop_assert_eq!(walked(count - 1, &[&bytes]), Err(MORE));
+            prop_assert_eq!(parse_chunks(count, &[&bytes]), Ok(times));
+            prop_assert_eq!(parse_chunks(count + 1, &[&bytes]), Err(TOO_FEW_RECORDS));
+            prop_assert_eq!(parse_chunks(count - 1, &[&bytes]), Err(TOO_MANY_RECORDS));
 
             let at = change.0.index(bytes.len());
             bytes[at] = change.1;
             let (one, two) = bytes.split_at(cut.index(bytes.len()));
-            let whole = walked(count, &[&bytes]);
-            prop_assert_eq!(walked(count, &[one, two]), whole.clone());
-            prop_assert_eq!(walked(count, &bytes.chunks(1).collect::<Vec<_>>()), whole);
+            let whole = parse_chunks(count, &[&bytes]);
+            prop_assert_eq!(parse_chunks(count, &[one, two]), whole.clone());
+            prop_assert_eq!(parse_chunks(count, &bytes.chunks(1).collect::<Vec<_>>()), whole);
         }
     }
     #[test]
@@ -343,14 +367,14 @@ mod tests {
         // A record with no key, value or headers.
         let with = |time: &[u8], offset: &[u8]| {
             let record = [&[0][..], time, offset, &[1, 1, 0]].concat();
-            walked(1, &[&[2 * record.len() as u8], &record])
+            parse_chunks(1, &[&[2 * record.len() as u8], &record])
         };
-        let most = [0xff; 9];
-        assert_eq!(with(&[&most[..], &[1]].concat(), &[0]), Ok(vec![(0, i64::MIN)]));
-        assert_eq!(with(&[&most[..], &[2]].concat(), &[0]), Err(BROKEN));
-        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(BROKEN));
+        let all_ones = [0xff; 9];
+        assert_eq!(with(&[&all_ones[..], &[1]].concat(), &[0]), Ok(vec![(0, i64::MIN)]));
+        assert_eq!(with(&[&all_ones[..], &[2]].concat(), &[0]), Err(MALFORMED));
+        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(MALFORMED));
         assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0]), Ok(vec![(0, 0)]));
-        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(BROKEN));
-        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(BROKEN));
+        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(MALFORMED));
+        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(MALFORMED));
     }
 }

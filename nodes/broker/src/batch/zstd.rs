@@ -15,7 +15,7 @@ use std::io::Read;
 use ::zstd::stream::read::Decoder;
 
 use super::BatchError;
-use super::unpack::{Sink, great};
+use super::unpack::{Sink, lock_large_buffer};
 
 const MAGIC: u32 = 0xfd2f_b528;
 const WINDOW_LOG_MAX: u8 = 27;
@@ -23,34 +23,34 @@ const WINDOW_LOG_MAX: u8 = 27;
 const BLOCK_MAX: usize = 128 << 10;
 /// The library's own default level.
 const LEVEL: i32 = 3;
-const BROKEN: BatchError = BatchError::Corrupt("a batch has an invalid zstd frame");
+const MALFORMED: BatchError = BatchError::Corrupt("a batch has an invalid zstd frame");
 
-pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     ::zstd::bulk::compress(bytes, LEVEL).expect("the buffer fits the worst-case compressed size")
 }
 
-pub(super) fn unpack(
+pub(super) fn decompress(
     bytes: &[u8],
     cap: usize,
-    at_once: usize,
+    max_buffered: usize,
     sink: Sink<'_>,
 ) -> Result<(), BatchError> {
-    let bound = bound(bytes)?;
-    if bound.sure > cap {
+    let bound = size_bounds(bytes)?;
+    if bound.declared > cap {
         return Err(BatchError::TooLarge);
     }
-    match ::zstd::bulk::decompress(bytes, bound.most.min(at_once)) {
+    match ::zstd::bulk::decompress(bytes, bound.max.min(max_buffered)) {
         Ok(out) => return sink(&out),
-        Err(_) if bound.most <= at_once => return Err(BROKEN),
+        Err(_) if bound.max <= max_buffered => return Err(MALFORMED),
         Err(_) => {}
     }
-    let _turn = (bound.window > at_once).then(great);
-    let mut decoder = Decoder::with_buffer(bytes).map_err(|_| BROKEN)?;
-    let mut piece = vec![0; BLOCK_MAX];
+    let _guard = (bound.window > max_buffered).then(lock_large_buffer);
+    let mut decoder = Decoder::with_buffer(bytes).map_err(|_| MALFORMED)?;
+    let mut chunk = vec![0; BLOCK_MAX];
     loop {
-        match decoder.read(&mut piece).map_err(|_| BROKEN)? {
+        match decoder.read(&mut chunk).map_err(|_| MALFORMED)? {
             0 => return Ok(()),
-            n => sink(&piece[..n])?,
+            n => sink(&chunk[..n])?,
         }
     }
 }
@@ -58,26 +58,27 @@ pub(super) fn unpack(
 /// Sizes from the frame and block headers: the declared output size, an upper bound on the output
 /// size, and the largest window.
 #[derive(Default)]
-struct Bound {
-    sure: usize,
-    most: usize,
+struct SizeBounds {
+    declared: usize,
+    max: usize,
     window: usize,
 }
 
-fn bound(bytes: &[u8]) -> Result<Bound, BatchError> {
+fn size_bounds(bytes: &[u8]) -> Result<SizeBounds, BatchError> {
     let mut rest = bytes;
-    let mut bound = Bound::default();
+    let mut bound = SizeBounds::default();
     loop {
-        let (window, named, checksum) = frame_header(&mut rest)?;
-        let most = blocks(&mut rest)?;
+        let (window, declared, checksum) = frame_header(&mut rest)?;
+        let max_len = skip_blocks(&mut rest)?;
         if checksum {
             take::<4>(&mut rest)?;
         }
         bound.window = bound.window.max(window);
-        if let Some(named) = named {
-            bound.sure = bound.sure.saturating_add(named);
+        if let Some(declared) = declared {
+            bound.declared = bound.declared.saturating_add(declared);
         }
-        bound.most = bound.most.saturating_add(named.map_or(most, |named| named.min(most)));
+        bound.max =
+            bound.max.saturating_add(declared.map_or(max_len, |declared| declared.min(max_len)));
         if rest.is_empty() {
             return Ok(bound);
         }
@@ -88,13 +89,13 @@ fn bound(bytes: &[u8]) -> Result<Bound, BatchError> {
 /// checksum follows the blocks.
 fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchError> {
     if u32::from_le_bytes(take(rest)?) != MAGIC {
-        return Err(BROKEN);
+        return Err(MALFORMED);
     }
     let [descriptor] = take::<1>(rest)?;
     let single = descriptor & 0x20 != 0;
     let dictionary = descriptor & 0x03 != 0;
     if dictionary || descriptor & 0x08 != 0 {
-        return Err(BROKEN);
+        return Err(MALFORMED);
     }
     let mut window = None;
     if !single {
@@ -106,45 +107,45 @@ fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchE
         }
         window = Some((1 << log) + (1 << log) / 8 * eighths);
     }
-    let named = match descriptor >> 6 {
+    let declared = match descriptor >> 6 {
         0 if single => Some(u64::from(take::<1>(rest)?[0])),
         0 => None,
         1 => Some(u64::from(u16::from_le_bytes(take(rest)?)) + 256),
         2 => Some(u64::from(u32::from_le_bytes(take(rest)?))),
         _ => Some(u64::from_le_bytes(take(rest)?)),
     };
-    let named = named.map(|size| usize::try_from(size).unwrap_or(usize::MAX));
+    let declared = declared.map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     // If the frame declares no window, the window is as large as its content.
-    let window = window.or(named).unwrap_or_default();
-    Ok((window, named, descriptor & 0x04 != 0))
+    let window = window.or(declared).unwrap_or_default();
+    Ok((window, declared, descriptor & 0x04 != 0))
 }
 
 /// Skips a frame's blocks and returns an upper bound on their decompressed size.
-fn blocks(rest: &mut &[u8]) -> Result<usize, BatchError> {
-    let mut most = 0usize;
+fn skip_blocks(rest: &mut &[u8]) -> Result<usize, BatchError> {
+    let mut max_len = 0usize;
     loop {
         let [a, b, c] = take::<3>(rest)?;
         let head = u32::from_le_bytes([a, b, c, 0]);
         let size = (head >> 3) as usize;
-        let (length, makes) = match head >> 1 & 3 {
+        let (length, block_output) = match head >> 1 & 3 {
             0 => (size, size),
             1 => (1, size),
             2 => (size, BLOCK_MAX),
-            _ => return Err(BROKEN),
+            _ => return Err(MALFORMED),
         };
         if size > BLOCK_MAX || length > rest.len() {
-            return Err(BROKEN);
+            return Err(MALFORMED);
         }
         *rest = &rest[length..];
-        most = most.saturating_add(makes);
+        max_len = max_len.saturating_add(block_output);
         if head & 1 != 0 {
-            return Ok(most);
+            return Ok(max_len);
         }
     }
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
-    let (taken, behind) = rest.split_first_chunk::<N>().ok_or(BROKEN)?;
-    *rest = behind;
+    let (taken, tail) = rest.split_first_chunk::<N>().ok_or(MALFORMED)?;
+    *rest = tail;
     Ok(*taken)
 }

@@ -11,67 +11,76 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::Place;
+use crate::PartitionId;
 
 /// A member's subscription, as the group leader sees it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Wish {
+pub(super) struct Subscription {
     /// The member id.
     pub(super) id: Arc<str>,
     /// The subscribed topics.
     pub(super) topics: Vec<Arc<str>>,
     /// The partitions that the member currently owns.
-    pub(super) owned: Vec<Place>,
+    pub(super) owned: Vec<PartitionId>,
 }
 
 /// The assigned partitions, by member id.
-pub(super) type Parts = BTreeMap<Arc<str>, Vec<Place>>;
+pub(super) type Assignments = BTreeMap<Arc<str>, Vec<PartitionId>>;
 
 /// Distributes `partitions` among the members.
-pub(super) fn assign(wishes: &[Wish], places: &BTreeSet<Place>, cooperative: bool) -> Parts {
-    let mut parts: Vec<Vec<Place>> = vec![Vec::new(); wishes.len()];
-    if wishes.is_empty() {
-        return Parts::new();
+pub(super) fn assign(
+    subscriptions: &[Subscription],
+    partitions: &BTreeSet<PartitionId>,
+    cooperative: bool,
+) -> Assignments {
+    let mut assignments: Vec<Vec<PartitionId>> = vec![Vec::new(); subscriptions.len()];
+    if subscriptions.is_empty() {
+        return Assignments::new();
     }
-    let mut owners: BTreeMap<&Place, Vec<usize>> = BTreeMap::new();
-    for (at, wish) in wishes.iter().enumerate() {
-        for place in wish.owned.iter().filter(|place| places.contains(place)) {
-            owners.entry(place).or_default().push(at);
+    let mut owners: BTreeMap<&PartitionId, Vec<usize>> = BTreeMap::new();
+    for (member, subscription) in subscriptions.iter().enumerate() {
+        for place in subscription.owned.iter().filter(|place| partitions.contains(place)) {
+            owners.entry(place).or_default().push(member);
         }
     }
-    let mut claims: Vec<Vec<&Place>> = vec![Vec::new(); wishes.len()];
+    let mut sole_owned: Vec<Vec<&PartitionId>> = vec![Vec::new(); subscriptions.len()];
     for (place, owners) in &owners {
         // If two members report the same partition, one of them has lost it without noticing.
         if let [owner] = owners[..] {
-            claims[owner].push(place);
+            sole_owned[owner].push(place);
         }
     }
-    let least = places.len() / wishes.len();
-    let mut more = places.len() % wishes.len();
-    let mut order: Vec<usize> = (0..wishes.len()).collect();
-    order.sort_by_key(|at| (std::cmp::Reverse(claims[*at].len()), &wishes[*at].id));
+    let min_quota = partitions.len() / subscriptions.len();
+    let mut remainder = partitions.len() % subscriptions.len();
+    let mut order: Vec<usize> = (0..subscriptions.len()).collect();
+    order.sort_by_key(|member| {
+        (std::cmp::Reverse(sole_owned[*member].len()), &subscriptions[*member].id)
+    });
     let mut kept = BTreeSet::new();
-    for at in order {
-        let one_more = more > 0 && claims[at].len() > least;
-        more -= usize::from(one_more);
-        for place in claims[at].iter().take(least + usize::from(one_more)) {
+    for member in order {
+        let one_more = remainder > 0 && sole_owned[member].len() > min_quota;
+        remainder -= usize::from(one_more);
+        for place in sole_owned[member].iter().take(min_quota + usize::from(one_more)) {
             kept.insert(*place);
-            parts[at].push((*place).clone());
+            assignments[member].push((*place).clone());
         }
     }
-    let mut sizes: Vec<usize> = parts.iter().map(Vec::len).collect();
-    for place in places.iter().filter(|place| !kept.contains(place)) {
-        let reads = |at: &usize| wishes[*at].topics.contains(&place.topic);
-        let to = (0..wishes.len()).filter(reads).min_by_key(|at| (sizes[*at], &wishes[*at].id));
+    let mut sizes: Vec<usize> = assignments.iter().map(Vec::len).collect();
+    for place in partitions.iter().filter(|place| !kept.contains(place)) {
+        let is_subscribed = |member: &usize| subscriptions[*member].topics.contains(&place.topic);
+        let to = (0..subscriptions.len())
+            .filter(is_subscribed)
+            .min_by_key(|member| (sizes[*member], &subscriptions[*member].id));
         let Some(to) = to else { continue };
         sizes[to] += 1;
-        let is_read = owners.get(place).is_some_and(|owners| owners.iter().any(|at| *at != to));
-        if !(cooperative && is_read) {
-            parts[to].push(place.clone());
+        let owned_by_other =
+            owners.get(place).is_some_and(|owners| owners.iter().any(|member| *member != to));
+        if !(cooperative && owned_by_other) {
+            assignments[to].push(place.clone());
         }
     }
-    parts.iter_mut().for_each(|part| part.sort_unstable());
-    wishes.iter().map(|wish| wish.id.clone()).zip(parts).collect()
+    assignments.iter_mut().for_each(|assignment| assignment.sort_unstable());
+    subscriptions.iter().map(|subscription| subscription.id.clone()).zip(assignments).collect()
 }
 
 #[cfg(test)]
@@ -79,8 +88,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn wish(id: usize, owned: Vec<Place>) -> Wish {
-        Wish { id: format!("m{id}").into(), topics: vec!["t".into()], owned }
+    fn subscription(id: usize, owned: Vec<PartitionId>) -> Subscription {
+        Subscription { id: format!("m{id}").into(), topics: vec!["t".into()], owned }
     }
 
     proptest! {
@@ -89,29 +98,29 @@ mod tests {
             count in 0..30u32, owners in prop::collection::vec(0..7usize, 30), members in 1..6usize,
             cooperative in any::<bool>(),
         ) {
-            let places: BTreeSet<Place> = (0..count).map(|at| Place::new("t", at)).collect();
+            let places: BTreeSet<PartitionId> = (0..count).map(|at| PartitionId::new("t", at)).collect();
             let owns = |member: usize| {
                 places.iter().filter(|p| owners[p.partition as usize] == member).cloned().collect()
             };
-            let mut wishes: Vec<Wish> = (0..members).map(|at| wish(at, owns(at))).collect();
+            let mut subscriptions: Vec<Subscription> = (0..members).map(|at| subscription(at, owns(at))).collect();
             for round in 0..2 {
-                let parts = assign(&wishes, &places, cooperative);
-                let all: Vec<&Place> = parts.values().flatten().collect();
+                let assignments = assign(&subscriptions, &places, cooperative);
+                let all: Vec<&PartitionId> = assignments.values().flatten().collect();
                 prop_assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "one owner");
-                for wish in &mut wishes {
-                    let part = parts[&wish.id].clone();
-                    for other in places.iter().filter(|p| part.contains(p) && !wish.owned.contains(p)) {
+                for wish in &mut subscriptions {
+                    let assignment = assignments[&wish.id].clone();
+                    for other in places.iter().filter(|p| assignment.contains(p) && !wish.owned.contains(p)) {
                         let was_read = owners[other.partition as usize] < members;
                         prop_assert!(!cooperative || round > 0 || !was_read, "{other} is still owned by another member");
                     }
-                    wish.owned = part;
+                    wish.owned = assignment;
                 }
             }
-            let sizes: Vec<usize> = wishes.iter().map(|wish| wish.owned.len()).collect();
+            let sizes: Vec<usize> = subscriptions.iter().map(|wish| wish.owned.len()).collect();
             prop_assert_eq!(sizes.iter().sum::<usize>(), places.len());
             prop_assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1, "{:?}", sizes);
-            let again = assign(&wishes, &places, cooperative);
-            prop_assert!(wishes.iter().all(|wish| again[&wish.id] == wish.owned), "a balanced assignment must not change");
+            let again = assign(&subscriptions, &places, cooperative);
+            prop_assert!(subscriptions.iter().all(|wish| again[&wish.id] == wish.owned), "a balanced assignment must not change");
         }
     }
 }

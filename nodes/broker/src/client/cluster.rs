@@ -13,30 +13,30 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Addr, Host, Members, Mutex, Thread, Until};
+use host::{Addr, CancelOnDrop, Host, Members, Mutex, Thread};
 use tokio::sync::Notify;
 
-use super::{codes, groups, talk};
-use crate::Place;
+use super::{codes, groups, requests};
+use crate::PartitionId;
 use crate::channel::Channel;
 
 /// Timeouts for connecting and for a metadata response.
-const DIAL: Duration = Duration::from_secs(1);
-const ANSWER: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The mean backoff between requests. Each backoff is sampled between 0.5 and 1.5 times this value.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// A client's cache of cluster metadata. Clones share it, and refreshing stops when the last one is
 /// dropped.
 #[derive(Clone)]
-pub struct Cluster(Arc<Asking>);
+pub struct Cluster(Arc<Refresher>);
 
-struct Asking {
-    _task: Until,
+struct Refresher {
+    _task: CancelOnDrop,
     shared: Arc<Shared>,
 }
 
-impl std::ops::Deref for Asking {
+impl std::ops::Deref for Refresher {
     type Target = Shared;
     fn deref(&self) -> &Shared {
         &self.shared
@@ -47,7 +47,7 @@ struct Shared {
     host: Host,
     thread: Thread,
     /// The bootstrap brokers.
-    first: Vec<Addr>,
+    bootstrap: Vec<Addr>,
     state: Mutex<State>,
     /// Wakes the refresh task.
     stale: Notify,
@@ -63,10 +63,10 @@ struct State {
     /// Notified after every refresh attempt.
     listeners: Vec<Arc<Notify>>,
     /// Whether the cached metadata may be stale.
-    doubted: bool,
+    needs_refresh: bool,
     channels: BTreeMap<Addr, Channel>,
     /// A request counter, used to pick brokers round-robin.
-    turns: usize,
+    request_count: usize,
 }
 
 impl Cluster {
@@ -77,19 +77,19 @@ impl Cluster {
     /// # Panics
     /// If there are no members.
     pub fn new(host: &Host, thread: &Thread, members: &Members, turn: u64) -> Cluster {
-        let first: Vec<Addr> = members.all.iter().map(|m| m.client_addr.clone()).collect();
-        assert!(!first.is_empty(), "a client needs at least one bootstrap broker");
-        let turns = (turn % first.len() as u64) as usize;
-        let state = Mutex::new(State { turns, ..State::default() });
+        let bootstrap: Vec<Addr> = members.all.iter().map(|m| m.client_addr.clone()).collect();
+        assert!(!bootstrap.is_empty(), "a client needs at least one bootstrap broker");
+        let request_count = (turn % bootstrap.len() as u64) as usize;
+        let state = Mutex::new(State { request_count, ..State::default() });
         let host = host.clone();
         let thread = thread.clone();
-        let shared = Arc::new(Shared { host, thread, first, state, stale: Notify::new() });
-        let task = shared.thread.spawn("cluster", shared.clone().ask_on());
-        Cluster(Arc::new(Asking { _task: Until(vec![task]), shared }))
+        let shared = Arc::new(Shared { host, thread, bootstrap, state, stale: Notify::new() });
+        let task = shared.thread.spawn("cluster", shared.clone().refresh_loop());
+        Cluster(Arc::new(Refresher { _task: CancelOnDrop(vec![task]), shared }))
     }
 
     /// Returns the cached leader of a partition.
-    pub fn leader(&self, place: &Place) -> Option<i32> {
+    pub fn leader(&self, place: &PartitionId) -> Option<i32> {
         let state = self.0.state.lock();
         let leader = *state.leaders.get(&place.topic)?.get(place.partition as usize)?;
         leader.filter(|node| state.brokers.contains_key(node))
@@ -102,16 +102,16 @@ impl Cluster {
 
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
     pub async fn topic(&self, topic: &str) -> u32 {
-        let told = Arc::new(Notify::new());
-        self.tell(&told);
-        self.want(&topic.into());
+        let refreshed = Arc::new(Notify::new());
+        self.add_listener(&refreshed);
+        self.track_topic(&topic.into());
         let partitions = loop {
             match self.partitions(topic) {
                 Some(partitions) if partitions > 0 => break partitions,
-                _ => told.notified().await,
+                _ => refreshed.notified().await,
             }
         };
-        self.forget(&told);
+        self.remove_listener(&refreshed);
         partitions
     }
 
@@ -126,36 +126,42 @@ impl Cluster {
     ) -> Result<(), i16> {
         let clock = self.0.host.clock();
         let until = clock.now() + within;
-        let mut last = 0;
+        let mut last_code = 0;
         loop {
             let left = until.since(clock.now());
             if left.is_zero() {
-                return Err(last);
+                return Err(last_code);
             }
-            let asked = self.0.ask(left, |c| talk::create(c, topic, partitions, replicas, left));
-            match asked.await {
+            let request = self
+                .0
+                .call_next_broker(left, |c| requests::create(c, topic, partitions, replicas, left));
+            match request.await {
                 Ok(0 | codes::TOPIC_EXISTS) => return Ok(()),
-                Ok(code) if codes::retriable(code) => last = code,
+                Ok(code) if codes::retriable(code) => last_code = code,
                 // NOT_CONTROLLER: the controller has moved.
-                Ok(code @ 41) => last = code,
+                Ok(code @ 41) => last_code = code,
                 Ok(code) => return Err(code),
                 Err(_) => {}
             }
-            self.0.pause(until.since(clock.now())).await;
+            self.0.back_off(until.since(clock.now())).await;
         }
     }
 
     /// Requests a producer id and epoch. Errors are as for `create`.
     pub async fn producer_id(&self, within: Duration) -> Result<(i64, i16), i16> {
-        match self.0.ask(within.min(ANSWER), talk::producer_id).await {
-            Ok(answer) => answer,
+        match self.0.call_next_broker(within.min(RESPONSE_TIMEOUT), requests::producer_id).await {
+            Ok(response) => response,
             Err(_) => Err(0),
         }
     }
 
     /// Returns the address of a group's coordinator, or `None` if the lookup fails.
     pub(super) async fn coordinator(&self, group: &str) -> Option<Addr> {
-        self.0.ask(ANSWER, |channel| groups::coordinator(channel, group)).await.ok()?.ok()
+        self.0
+            .call_next_broker(RESPONSE_TIMEOUT, |channel| groups::find_coordinator(channel, group))
+            .await
+            .ok()?
+            .ok()
     }
 
     pub(super) fn host(&self) -> &Host {
@@ -167,14 +173,14 @@ impl Cluster {
     }
 
     /// Connects to a broker. Responses are read on `thread`.
-    pub(crate) async fn dial(&self, thread: &Thread, node: i32) -> io::Result<Channel> {
+    pub(crate) async fn connect(&self, thread: &Thread, node: i32) -> io::Result<Channel> {
         let addr =
             self.0.state.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
-        Channel::dial(&self.0.host, thread, &addr, self.0.host.name(), DIAL).await
+        Channel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT).await
     }
 
     /// Adds a topic to those whose metadata is requested.
-    pub(crate) fn want(&self, topic: &Arc<str>) {
+    pub(crate) fn track_topic(&self, topic: &Arc<str>) {
         if self.0.state.lock().topics.insert(topic.clone()) {
             self.refresh();
         }
@@ -182,86 +188,89 @@ impl Cluster {
 
     /// Marks the metadata as stale and wakes the refresh task.
     pub(crate) fn refresh(&self) {
-        self.0.state.lock().doubted = true;
+        self.0.state.lock().needs_refresh = true;
         self.0.stale.notify_one();
     }
 
     /// Registers `listener` to be notified after every refresh attempt, successful or not.
-    pub(crate) fn tell(&self, listener: &Arc<Notify>) {
+    pub(crate) fn add_listener(&self, listener: &Arc<Notify>) {
         self.0.state.lock().listeners.push(listener.clone());
     }
 
     /// Unregisters `listener`.
-    pub(crate) fn forget(&self, listener: &Arc<Notify>) {
+    pub(crate) fn remove_listener(&self, listener: &Arc<Notify>) {
         self.0.state.lock().listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
 
 impl Shared {
     /// Refreshes the metadata whenever it is marked as stale.
-    async fn ask_on(self: Arc<Self>) {
+    async fn refresh_loop(self: Arc<Self>) {
         loop {
-            if !std::mem::take(&mut self.state.lock().doubted) {
+            if !std::mem::take(&mut self.state.lock().needs_refresh) {
                 self.stale.notified().await;
                 continue;
             }
             let topics: Vec<Arc<str>> = self.state.lock().topics.iter().cloned().collect();
-            let answer = self.ask(ANSWER, |c| talk::metadata(c, topics)).await;
+            let response =
+                self.call_next_broker(RESPONSE_TIMEOUT, |c| requests::metadata(c, topics)).await;
             let listeners = {
                 let mut state = self.state.lock();
-                match answer {
+                match response {
                     Ok(view) => {
-                        state.doubted |= view.lacks;
+                        state.needs_refresh |= view.is_incomplete;
                         state.brokers = view.brokers;
                         state.leaders.extend(view.leaders);
                     }
-                    Err(_) => state.doubted = true,
+                    Err(_) => state.needs_refresh = true,
                 }
                 state.listeners.clone()
             };
             listeners.iter().for_each(|listener| listener.notify_one());
-            self.pause(Duration::MAX).await;
+            self.back_off(Duration::MAX).await;
         }
     }
 
-    async fn pause(&self, most: Duration) {
-        let turns = self.state.lock().turns as u64;
-        let mut rng = self.host.rng("client_pause", turns);
-        let least = PAUSE / 2;
-        let longest = PAUSE * 3 / 2;
-        let ns = rng.between(least.as_nanos() as u64, longest.as_nanos() as u64);
-        self.host.clock().sleep(Duration::from_nanos(ns).min(most)).await;
+    async fn back_off(&self, limit: Duration) {
+        let request_count = self.state.lock().request_count as u64;
+        let mut rng = self.host.rng("client_pause", request_count);
+        let shortest = BACKOFF / 2;
+        let longest = BACKOFF * 3 / 2;
+        let ns = rng.between(shortest.as_nanos() as u64, longest.as_nanos() as u64);
+        self.host.clock().sleep(Duration::from_nanos(ns).min(limit)).await;
     }
 
     /// Sends a request to the next broker in round-robin order.
-    async fn ask<T, F: Future<Output = io::Result<T>>>(
+    async fn call_next_broker<T, F: Future<Output = io::Result<T>>>(
         &self,
-        within: Duration,
-        question: impl FnOnce(Channel) -> F,
+        timeout: Duration,
+        send: impl FnOnce(Channel) -> F,
     ) -> io::Result<T> {
         let addr = {
             let mut state = self.state.lock();
-            state.turns += 1;
+            state.request_count += 1;
             // Bootstrap addresses are always kept, because they outlive discovered ones.
-            let learnt = state.brokers.values().filter(|addr| !self.first.contains(addr));
-            let known: Vec<&Addr> = self.first.iter().chain(learnt).collect();
-            known[state.turns % known.len()].clone()
+            let discovered = state.brokers.values().filter(|addr| !self.bootstrap.contains(addr));
+            let known: Vec<&Addr> = self.bootstrap.iter().chain(discovered).collect();
+            known[state.request_count % known.len()].clone()
         };
-        let asked = async { question(self.channel(&addr).await?).await };
-        let late = || io::Error::from(io::ErrorKind::TimedOut);
-        let answer = self.host.clock().within(within, asked).await.unwrap_or_else(|| Err(late()));
-        if answer.is_err() {
+        let request = async { send(self.channel(&addr).await?).await };
+        let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
+        let response =
+            self.host.clock().within(timeout, request).await.unwrap_or_else(|| Err(timed_out()));
+        if response.is_err() {
             self.state.lock().channels.remove(&addr);
         }
-        answer
+        response
     }
 
     async fn channel(&self, addr: &Addr) -> io::Result<Channel> {
-        if let Some(channel) = self.state.lock().channels.get(addr).filter(|c| !c.closed()) {
+        if let Some(channel) = self.state.lock().channels.get(addr).filter(|c| !c.is_closed()) {
             return Ok(channel.clone());
         }
         let name = self.host.name();
-        let channel = Channel::dial(&self.host, &self.thread, addr, name, DIAL).await?;
+        let channel =
+            Channel::connect(&self.host, &self.thread, addr, name, CONNECT_TIMEOUT).await?;
         self.state.lock().channels.insert(addr.clone(), channel.clone());
         Ok(channel)
     }

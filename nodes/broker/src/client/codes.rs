@@ -24,11 +24,11 @@ pub(crate) const OUT_OF_RANGE: i16 = 1;
 pub(crate) const TOPIC_EXISTS: i16 = 36;
 
 /// Codes that are always returned before anything is appended.
-const NOTHING_DONE: [i16; 17] =
+const NOTHING_APPENDED: [i16; 17] =
     [2, 3, 5, 10, 17, 18, 19, 21, 32, 35, 42, OUT_OF_ORDER, UNKNOWN_PRODUCER, 74, 75, 76, 87];
 
 /// Codes which indicate that the leader may have changed.
-const STALE: [i16; 9] = [3, 5, 6, 9, 13, 56, 72, 74, 75];
+const STALE_METADATA: [i16; 9] = [3, 5, 6, 9, 13, 56, 72, 74, 75];
 
 /// Whether the same request may succeed later.
 pub(crate) fn retriable(code: i16) -> bool {
@@ -36,17 +36,17 @@ pub(crate) fn retriable(code: i16) -> bool {
 }
 
 /// Returns whether `code` guarantees that this attempt appended nothing to the log.
-pub(crate) fn nothing_done(code: i16) -> bool {
-    NOTHING_DONE.contains(&code)
+pub(crate) fn nothing_appended(code: i16) -> bool {
+    NOTHING_APPENDED.contains(&code)
 }
 
 /// Returns whether `code` indicates that the cached leader may be stale.
-pub(crate) fn stale(code: i16) -> bool {
-    STALE.contains(&code)
+pub(crate) fn is_stale_metadata(code: i16) -> bool {
+    STALE_METADATA.contains(&code)
 }
 
 /// Returns whether an idempotent producer cannot continue with its current id and epoch.
-pub(crate) fn fatal_to_name(code: i16) -> bool {
+pub(crate) fn invalidates_producer_epoch(code: i16) -> bool {
     [OUT_OF_ORDER, INVALID_EPOCH, UNKNOWN_PRODUCER, 90].contains(&code)
 }
 
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn ambiguous_and_retriable_codes_are_classified() {
         for code in [6, 7, 20, 56, -1] {
-            assert!(!nothing_done(code), "{code}");
+            assert!(!nothing_appended(code), "{code}");
         }
         for code in [6, 7, 19, 20, 3, 5, 56] {
             assert!(retriable(code), "{code}");

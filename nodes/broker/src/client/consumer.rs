@@ -14,19 +14,19 @@ use bytes::Bytes;
 use host::{Host, Mono, Mutex, Task, Thread};
 use tokio::sync::Notify;
 
-use super::talk::{self, EARLIEST, LATEST};
+use super::requests::{self, EARLIEST, LATEST};
 use super::{Cluster, codes};
-use crate::Place;
-use crate::batch::{self, Limits, Trust};
+use crate::PartitionId;
+use crate::batch::{self, Limits, Origin};
 use crate::channel::Channel;
 use crate::wire::FetchedPartition;
 
 /// The backoff after an error.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// A consumer's fetch sizes and timeouts.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct FetchOptions {
     /// How long a fetch waits for records.
     pub wait: Duration,
     /// The minimum number of bytes that a fetch waits for.
@@ -37,11 +37,11 @@ pub struct Patience {
     pub request_timeout: Duration,
 }
 
-impl Default for Patience {
-    fn default() -> Patience {
+impl Default for FetchOptions {
+    fn default() -> FetchOptions {
         let wait = Duration::from_millis(500);
         let request_timeout = Duration::from_secs(30);
-        Patience { wait, min_bytes: 1, max_bytes: 1 << 20, request_timeout }
+        FetchOptions { wait, min_bytes: 1, max_bytes: 1 << 20, request_timeout }
     }
 }
 
@@ -59,7 +59,7 @@ pub enum Begin {
 /// Records fetched from one partition.
 pub struct Fetched<'a> {
     /// The partition.
-    pub place: &'a Place,
+    pub place: &'a PartitionId,
     /// The high watermark: the first offset that consumers cannot read.
     pub watermark: i64,
     /// The records: offset and value, in order.
@@ -68,7 +68,7 @@ pub struct Fetched<'a> {
 
 /// Why a partition was not read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unread {
+pub enum ReadError {
     /// The read timed out. Holds the last error code, or 0 if there was no response.
     Late(i16),
     /// The broker sent corrupt data.
@@ -80,7 +80,7 @@ pub struct Consumer {
     host: Host,
     thread: Thread,
     cluster: Cluster,
-    patience: Patience,
+    options: FetchOptions,
     limits: Limits,
 }
 
@@ -92,17 +92,17 @@ struct Position {
 }
 
 /// The state shared by the tasks of `Consumer::follow`.
-struct Following<S> {
+struct FollowState<S> {
     consumer: Consumer,
-    positions: Mutex<BTreeMap<Place, Position>>,
+    positions: Mutex<BTreeMap<PartitionId, Position>>,
     links: Mutex<BTreeMap<i32, (Arc<Notify>, Task)>>,
     sink: S,
 }
 
 /// Cancels the tasks of `Consumer::follow` on drop.
-struct Until<S>(Arc<Following<S>>);
+struct FollowGuard<S>(Arc<FollowState<S>>);
 
-impl<S> Drop for Until<S> {
+impl<S> Drop for FollowGuard<S> {
     fn drop(&mut self) {
         let links = std::mem::take(&mut *self.0.links.lock());
         links.into_values().for_each(|(_, task)| task.cancel());
@@ -111,27 +111,27 @@ impl<S> Drop for Until<S> {
 
 impl Consumer {
     /// Creates a consumer whose tasks run on `thread`.
-    pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, patience: Patience) -> Consumer {
+    pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, options: FetchOptions) -> Consumer {
         let host = host.clone();
         let thread = thread.clone();
         let cluster = cluster.clone();
         // A batch is never larger than a response, but a well-compressed one can expand to more.
         let limits = Limits::new(64 << 20, 64 << 20);
-        Consumer { host, thread, cluster, patience, limits }
+        Consumer { host, thread, cluster, options, limits }
     }
 
     /// Reads each partition from its start position and passes the records to `sink`, for as long
     /// as the returned future is polled.
     pub async fn follow(
         self,
-        places: Vec<(Place, Begin)>,
+        places: Vec<(PartitionId, Begin)>,
         sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
     ) {
-        let moved = Arc::new(Notify::new());
-        self.cluster.tell(&moved);
+        let metadata_changed = Arc::new(Notify::new());
+        self.cluster.add_listener(&metadata_changed);
         let mut positions = BTreeMap::new();
         for (place, begin) in places {
-            self.cluster.want(&place.topic);
+            self.cluster.track_topic(&place.topic);
             let next = match begin {
                 Begin::Start => Err(EARLIEST),
                 Begin::End => Err(LATEST),
@@ -141,10 +141,11 @@ impl Consumer {
         }
         let positions = Mutex::new(positions);
         let links = Mutex::default();
-        let following = Until(Arc::new(Following { consumer: self, positions, links, sink }));
+        let following =
+            FollowGuard(Arc::new(FollowState { consumer: self, positions, links, sink }));
         loop {
-            following.0.lead();
-            moved.notified().await;
+            following.0.update_leaders();
+            metadata_changed.notified().await;
         }
     }
 
@@ -152,22 +153,22 @@ impl Consumer {
     /// offsets. Fails after `idle_timeout` without progress.
     pub async fn read_all(
         &self,
-        place: &Place,
-        patience: Duration,
+        place: &PartitionId,
+        idle_timeout: Duration,
         sink: impl Fn(Fetched<'_>),
-    ) -> Result<(i64, i64), Unread> {
+    ) -> Result<(i64, i64), ReadError> {
         let clock = self.host.clock();
-        let mut until = clock.now() + patience;
-        self.cluster.want(&place.topic);
+        let mut deadline = clock.now() + idle_timeout;
+        self.cluster.track_topic(&place.topic);
         let mut range = None;
         let mut next = 0;
-        let mut last = 0;
+        let mut last_code = 0;
         let mut channel: Option<(i32, Channel)> = None;
         loop {
             let Some((start, end)) = range else {
-                match self.range(place, &mut channel, until).await {
+                match self.offset_range(place, &mut channel, deadline).await {
                     Ok((start, end)) => (range, next) = (Some((start, end)), start),
-                    Err(code) => last = self.again(&mut channel, code, until).await?,
+                    Err(code) => last_code = self.back_off(&mut channel, code, deadline).await?,
                 }
                 continue;
             };
@@ -175,16 +176,20 @@ impl Consumer {
                 return Ok((start, end));
             }
             let from = vec![(place.clone(), next)];
-            let part =
-                self.ask(place, &mut channel, until, |c| talk::fetch(c, from, self.patience));
+            let part = self.call_leader(place, &mut channel, deadline, |c| {
+                requests::fetch(c, from, self.options)
+            });
             match part.await.map(|mut parts| parts.pop()) {
                 Ok(Some((_, part))) if part.error == 0 => {
-                    let reached = self.take(place, &part, next, &sink).ok_or(Unread::Damaged)?;
-                    match reached > next {
-                        true => until = clock.now() + patience,
-                        false => last = self.again(&mut channel, last, until).await?,
+                    let next_offset =
+                        self.deliver(place, &part, next, &sink).ok_or(ReadError::Damaged)?;
+                    match next_offset > next {
+                        true => deadline = clock.now() + idle_timeout,
+                        false => {
+                            last_code = self.back_off(&mut channel, last_code, deadline).await?
+                        }
                     }
-                    next = reached;
+                    next = next_offset;
                 }
                 Ok(part) => {
                     let code = part.map_or(0, |(_, part)| part.error);
@@ -192,42 +197,44 @@ impl Consumer {
                         // The next records to read have been deleted.
                         range = None;
                     }
-                    last = self.again(&mut channel, code, until).await?;
+                    last_code = self.back_off(&mut channel, code, deadline).await?;
                 }
-                Err(code) => last = self.again(&mut channel, code, until).await?,
+                Err(code) => last_code = self.back_off(&mut channel, code, deadline).await?,
             }
         }
     }
 
     /// Backs off before a retry after error `code`. Fails if the deadline passes.
-    async fn again(
+    async fn back_off(
         &self,
         channel: &mut Option<(i32, Channel)>,
         code: i16,
-        until: Mono,
-    ) -> Result<i16, Unread> {
-        if code == 0 || codes::stale(code) {
+        deadline: Mono,
+    ) -> Result<i16, ReadError> {
+        if code == 0 || codes::is_stale_metadata(code) {
             *channel = None;
             self.cluster.refresh();
         }
         let clock = self.host.clock();
-        clock.sleep_until(until.min(clock.now() + PAUSE)).await;
-        if clock.now() >= until { Err(Unread::Late(code)) } else { Ok(code) }
+        clock.sleep_until(deadline.min(clock.now() + BACKOFF)).await;
+        if clock.now() >= deadline { Err(ReadError::Late(code)) } else { Ok(code) }
     }
 
     /// Returns the log start offset and the end offset. The error is Kafka's error code, or 0 if
     /// there was no response.
-    async fn range(
+    async fn offset_range(
         &self,
-        place: &Place,
+        place: &PartitionId,
         channel: &mut Option<(i32, Channel)>,
-        until: Mono,
+        deadline: Mono,
     ) -> Result<(i64, i64), i16> {
         let mut found = [0; 2];
         for (slot, time) in found.iter_mut().zip([EARLIEST, LATEST]) {
             let wanted = vec![(place.clone(), time)];
-            let asked = self.ask(place, channel, until, |c| talk::offsets(c, wanted)).await?;
-            match asked.first() {
+            let response = self
+                .call_leader(place, channel, deadline, |c| requests::list_offsets(c, wanted))
+                .await?;
+            match response.first() {
                 Some((_, 0, offset)) => *slot = *offset,
                 Some((_, code, _)) => return Err(*code),
                 None => return Err(0),
@@ -238,41 +245,43 @@ impl Consumer {
 
     /// Sends a request to a partition's leader. The error is 0 if there was no response, or 5 if
     /// there is no leader.
-    async fn ask<T, F: Future<Output = std::io::Result<T>>>(
+    async fn call_leader<T, F: Future<Output = std::io::Result<T>>>(
         &self,
-        place: &Place,
+        place: &PartitionId,
         channel: &mut Option<(i32, Channel)>,
-        until: Mono,
-        question: impl FnOnce(Channel) -> F,
+        deadline: Mono,
+        send: impl FnOnce(Channel) -> F,
     ) -> Result<T, i16> {
         let clock = self.host.clock();
         let leader = self.cluster.leader(place).ok_or(5_i16)?;
-        if channel.as_ref().is_none_or(|(node, c)| *node != leader || c.closed()) {
-            *channel =
-                Some((leader, self.cluster.dial(&self.thread, leader).await.map_err(|_| 0_i16)?));
+        if channel.as_ref().is_none_or(|(node, c)| *node != leader || c.is_closed()) {
+            *channel = Some((
+                leader,
+                self.cluster.connect(&self.thread, leader).await.map_err(|_| 0_i16)?,
+            ));
         }
         let Some((_, open)) = channel else { return Err(0) };
         let open = open.clone();
-        let left = until.since(clock.now());
-        let within = (self.patience.wait + self.patience.request_timeout).min(left);
-        match clock.within(within, question(open)).await {
-            Some(Ok(answer)) => Ok(answer),
+        let left = deadline.since(clock.now());
+        let within = (self.options.wait + self.options.request_timeout).min(left);
+        match clock.within(within, send(open)).await {
+            Some(Ok(response)) => Ok(response),
             _ => Err(0),
         }
     }
 
     /// Passes the fetched records at or after offset `from` to `sink`. Returns the next offset to
     /// fetch, or `None` if the data is corrupt.
-    pub(super) fn take(
+    pub(super) fn deliver(
         &self,
-        place: &Place,
+        place: &PartitionId,
         part: &FetchedPartition,
         from: i64,
         sink: &impl Fn(Fetched<'_>),
     ) -> Option<i64> {
         let mut next = from;
         let mut records = Vec::new();
-        for batch in batch::batches(part.records.clone(), Trust::Peer, &self.limits).ok()? {
+        for batch in batch::batches(part.records.clone(), Origin::Peer, &self.limits).ok()? {
             for record in batch::decode(&batch, &self.limits).ok()? {
                 if record.offset >= from {
                     let value = record.value.as_deref().map(Bytes::copy_from_slice);
@@ -289,20 +298,20 @@ impl Consumer {
     }
 }
 
-impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
+impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
     /// Updates each partition's leader from the metadata and wakes the fetch tasks of the new
     /// leaders.
-    fn lead(self: &Arc<Self>) {
-        let mut found = Vec::new();
+    fn update_leaders(self: &Arc<Self>) {
+        let mut new_leaders = Vec::new();
         for (place, position) in self.positions.lock().iter_mut() {
             let leader = self.consumer.cluster.leader(place);
             if leader != position.leader {
                 position.leader = leader;
-                found.extend(leader);
+                new_leaders.extend(leader);
             }
         }
         let mut links = self.links.lock();
-        for node in found {
+        for node in new_leaders {
             let (wake, _) = links.entry(node).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
                 let link = self.clone().read_from(node, wake.clone());
@@ -318,29 +327,29 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
         let mut channel: Option<Channel> = None;
         loop {
             let own = |p: &Position| p.leader == Some(node);
-            let none = !self.positions.lock().values().any(own);
-            if none {
+            let is_idle = !self.positions.lock().values().any(own);
+            if is_idle {
                 wake.notified().await;
                 continue;
             }
-            if channel.as_ref().is_none_or(Channel::closed) {
-                channel = self.consumer.cluster.dial(&self.consumer.thread, node).await.ok();
+            if channel.as_ref().is_none_or(Channel::is_closed) {
+                channel = self.consumer.cluster.connect(&self.consumer.thread, node).await.ok();
             }
-            let good = match &channel {
-                Some(open) => self.round(node, open).await.is_some(),
+            let succeeded = match &channel {
+                Some(open) => self.fetch_once(node, open).await.is_some(),
                 None => false,
             };
-            if !good {
+            if !succeeded {
                 channel = None;
                 self.consumer.cluster.refresh();
-                self.consumer.host.clock().sleep(PAUSE).await;
+                self.consumer.host.clock().sleep(BACKOFF).await;
             }
         }
     }
 
     /// Looks up missing start offsets, or else fetches once. Returns `None` after an error, a
     /// timeout or a rejection.
-    async fn round(&self, node: i32, channel: &Channel) -> Option<()> {
+    async fn fetch_once(&self, node: i32, channel: &Channel) -> Option<()> {
         let mut unknown = Vec::new();
         let mut known = Vec::new();
         for (place, position) in
@@ -352,34 +361,34 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
             }
         }
         let clock = self.consumer.host.clock();
-        let patience = self.consumer.patience;
+        let options = self.consumer.options;
         if !unknown.is_empty() {
-            let asked = talk::offsets(channel.clone(), unknown);
-            let found = clock.within(patience.request_timeout, asked).await?.ok()?;
-            let mut refused = None;
+            let request = requests::list_offsets(channel.clone(), unknown);
+            let found = clock.within(options.request_timeout, request).await?.ok()?;
+            let mut error_code = None;
             for (place, code, offset) in found {
                 if code != 0 {
-                    refused = Some(code);
+                    error_code = Some(code);
                 } else if let Some(position) = self.positions.lock().get_mut(&place) {
                     position.next = Ok(offset);
                 }
             }
-            return refused.is_none().then_some(());
+            return error_code.is_none().then_some(());
         }
-        let asked = talk::fetch(channel.clone(), known, patience);
-        let within = patience.request_timeout + patience.wait;
-        let parts = clock.within(within, asked).await?.ok()?;
-        let mut good = Some(());
+        let request = requests::fetch(channel.clone(), known, options);
+        let within = options.request_timeout + options.wait;
+        let parts = clock.within(within, request).await?.ok()?;
+        let mut result = Some(());
         for (place, part) in parts {
-            good = self.fetched(&place, &part).and(good);
+            result = self.handle_fetched(&place, &part).and(result);
         }
-        good
+        result
     }
 
-    fn fetched(&self, place: &Place, part: &FetchedPartition) -> Option<()> {
+    fn handle_fetched(&self, place: &PartitionId, part: &FetchedPartition) -> Option<()> {
         let from = self.positions.lock().get(place)?.next.ok()?;
         let next = match part.error {
-            0 => Ok(self.consumer.take(place, part, from, &self.sink)?),
+            0 => Ok(self.consumer.deliver(place, part, from, &self.sink)?),
             // The consumer's position is before the log's start or after its end.
             codes::OUT_OF_RANGE => Err(LATEST),
             _ => return None,

@@ -30,19 +30,19 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::Cluster;
-use super::assign::{Parts, Wish};
+use super::assign::{Assignments, Subscription};
 use super::membership::Membership;
-use super::talk::{Offsets, by_topic, ms, placed};
-use crate::Place;
+use super::requests::{Offsets, by_topic, ms, with_partitions};
+use crate::PartitionId;
 use crate::channel::Channel;
 use crate::wire::{text, topic_name};
 
 /// The backoff between attempts to fetch a group's committed offsets, and the connect timeout.
-const PAUSE: Duration = Duration::from_millis(50);
-const DIAL: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_millis(50);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The consumer protocol versions that this client uses.
-const SUBSCRIPTION: i16 = 1;
-const ASSIGNMENT: i16 = 0;
+const SUBSCRIPTION_VERSION: i16 = 1;
+const ASSIGNMENT_VERSION: i16 = 0;
 
 /// The member id and generation that identify a member to its coordinator.
 #[derive(Clone, Debug, Default)]
@@ -52,48 +52,52 @@ pub(super) struct Identity {
 }
 
 /// The result of a successful JoinGroup.
-pub(super) struct Joined {
+pub(super) struct JoinResult {
     pub(super) identity: Identity,
     /// All members' subscriptions, if this member is the group leader.
-    pub(super) wishes: Option<Vec<Wish>>,
+    pub(super) subscriptions: Option<Vec<Subscription>>,
 }
 
-fn group(how: &Membership) -> GroupId {
-    GroupId(text(&how.group))
+fn group_id(config: &Membership) -> GroupId {
+    GroupId(text(&config.group))
 }
 
-fn instance(how: &Membership) -> Option<StrBytes> {
-    how.instance.as_deref().map(text)
+fn instance_id(config: &Membership) -> Option<StrBytes> {
+    config.instance.as_deref().map(text)
 }
 
-fn unsound(why: &str) -> io::Error {
+fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
 /// Encodes `message` after a two-byte version.
-fn said<T: Encodable>(version: i16, what: &T) -> Bytes {
+fn encode_versioned<T: Encodable>(version: i16, message: &T) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
-    what.encode(&mut out, version)
+    message
+        .encode(&mut out, version)
         .unwrap_or_else(|why| unreachable!("the message is valid in this version: {why}"));
     out.freeze()
 }
 
-fn heard<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T> {
+fn decode_versioned<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T> {
     let version = bytes
         .try_get_i16()
-        .map_err(|_| unsound("a group member's subscription or assignment has no version"))?;
+        .map_err(|_| invalid_data("a group member's subscription or assignment has no version"))?;
     // Later versions only append fields.
     T::decode(&mut bytes, version.clamp(0, newest))
-        .map_err(|_| unsound("a group member's subscription or assignment is malformed"))
+        .map_err(|_| invalid_data("a group member's subscription or assignment is malformed"))
 }
 
 /// Sends FindCoordinator. The inner error is Kafka's error code.
-pub(super) async fn coordinator(channel: Channel, name: &str) -> io::Result<Result<Addr, i16>> {
-    let asked = FindCoordinatorRequest::default().with_key(text(name));
-    let answer = channel.call(3, &asked).await?;
-    Ok(match answer.error_code {
-        0 => Ok(Addr(format!("{}:{}", answer.host, answer.port))),
+pub(super) async fn find_coordinator(
+    channel: Channel,
+    name: &str,
+) -> io::Result<Result<Addr, i16>> {
+    let request = FindCoordinatorRequest::default().with_key(text(name));
+    let response = channel.call(3, &request).await?;
+    Ok(match response.error_code {
+        0 => Ok(Addr(format!("{}:{}", response.host, response.port))),
         code => Err(code),
     })
 }
@@ -101,57 +105,67 @@ pub(super) async fn coordinator(channel: Channel, name: &str) -> io::Result<Resu
 /// Sends JoinGroup. The inner error is Kafka's error code and the member id to rejoin with.
 pub(super) async fn join(
     channel: Channel,
-    how: &Membership,
+    config: &Membership,
     id: &str,
-    owned: &[Place],
-) -> io::Result<Result<Joined, (i16, Arc<str>)>> {
+    owned: &[PartitionId],
+) -> io::Result<Result<JoinResult, (i16, Arc<str>)>> {
     let owned = by_topic(owned.iter().map(|place| (place.clone(), ())));
     let owned = owned.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, ())| index);
         Owned::default().with_topic(topic_name(&topic)).with_partitions(partitions.collect())
     });
     let subscription = ConsumerProtocolSubscription::default()
-        .with_topics(how.topics.iter().map(|topic| text(topic)).collect())
+        .with_topics(config.topics.iter().map(|topic| text(topic)).collect())
         .with_owned_partitions(owned.collect());
     let protocol = JoinGroupRequestProtocol::default()
-        .with_name(StrBytes::from_static_str(how.protocol()))
-        .with_metadata(said(SUBSCRIPTION, &subscription));
-    let asked = JoinGroupRequest::default()
-        .with_group_id(group(how))
-        .with_session_timeout_ms(ms(how.session))
-        .with_rebalance_timeout_ms(ms(how.rebalance))
+        .with_name(StrBytes::from_static_str(config.protocol()))
+        .with_metadata(encode_versioned(SUBSCRIPTION_VERSION, &subscription));
+    let request = JoinGroupRequest::default()
+        .with_group_id(group_id(config))
+        .with_session_timeout_ms(ms(config.session))
+        .with_rebalance_timeout_ms(ms(config.rebalance))
         .with_member_id(text(id))
-        .with_group_instance_id(instance(how))
+        .with_group_instance_id(instance_id(config))
         .with_protocol_type(StrBytes::from_static_str("consumer"))
         .with_protocols(vec![protocol]);
-    let answer = channel.call(5, &asked).await?;
-    let id: Arc<str> = answer.member_id.as_str().into();
-    if answer.error_code != 0 {
-        return Ok(Err((answer.error_code, id)));
+    let response = channel.call(5, &request).await?;
+    let id: Arc<str> = response.member_id.as_str().into();
+    if response.error_code != 0 {
+        return Ok(Err((response.error_code, id)));
     }
-    let leads = answer.leader == answer.member_id;
-    let wish = |member: kafka_protocol::messages::join_group_response::JoinGroupResponseMember| {
-        let said: ConsumerProtocolSubscription = heard(SUBSCRIPTION, member.metadata)?;
-        let owned = said.owned_partitions.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|at| Place::new(&topic.topic, *at as u32))
-        });
-        let topics = said.topics.iter().map(|topic| topic.as_str().into()).collect();
-        Ok(Wish { id: member.member_id.as_str().into(), topics, owned: owned.collect() })
-    };
-    let wishes = answer.members.into_iter().map(wish).collect::<io::Result<Vec<Wish>>>()?;
-    let identity = Identity { id, generation: answer.generation_id };
-    Ok(Ok(Joined { identity, wishes: leads.then_some(wishes) }))
+    let is_leader = response.leader == response.member_id;
+    let decode_subscription =
+        |member: kafka_protocol::messages::join_group_response::JoinGroupResponseMember| {
+            let decoded: ConsumerProtocolSubscription =
+                decode_versioned(SUBSCRIPTION_VERSION, member.metadata)?;
+            let owned = decoded.owned_partitions.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
+            });
+            let topics = decoded.topics.iter().map(|topic| topic.as_str().into()).collect();
+            Ok(Subscription {
+                id: member.member_id.as_str().into(),
+                topics,
+                owned: owned.collect(),
+            })
+        };
+    let subscriptions = response
+        .members
+        .into_iter()
+        .map(decode_subscription)
+        .collect::<io::Result<Vec<Subscription>>>()?;
+    let identity = Identity { id, generation: response.generation_id };
+    Ok(Ok(JoinResult { identity, subscriptions: is_leader.then_some(subscriptions) }))
 }
 
 /// Sends SyncGroup and returns this member's assignment. The group leader passes the assignments of
 /// all members. The inner error is Kafka's error code.
 pub(super) async fn sync(
     channel: Channel,
-    how: &Membership,
-    who: &Identity,
-    parts: Parts,
-) -> io::Result<Result<Vec<Place>, i16>> {
-    let part = |(id, places): (Arc<str>, Vec<Place>)| {
+    config: &Membership,
+    identity: &Identity,
+    assignments: Assignments,
+) -> io::Result<Result<Vec<PartitionId>, i16>> {
+    let assignment = |(id, places): (Arc<str>, Vec<PartitionId>)| {
         let topics = by_topic(places.into_iter().map(|place| (place, ())));
         let topics = topics.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(index, ())| index);
@@ -159,63 +173,68 @@ pub(super) async fn sync(
                 .with_topic(topic_name(&topic))
                 .with_partitions(partitions.collect())
         });
-        let part = ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
+        let assignment =
+            ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
         SyncGroupRequestAssignment::default()
             .with_member_id(text(&id))
-            .with_assignment(said(ASSIGNMENT, &part))
+            .with_assignment(encode_versioned(ASSIGNMENT_VERSION, &assignment))
     };
-    let asked = SyncGroupRequest::default()
-        .with_group_id(group(how))
-        .with_generation_id(who.generation)
-        .with_member_id(text(&who.id))
-        .with_group_instance_id(instance(how))
-        .with_assignments(parts.into_iter().map(part).collect());
-    let answer = channel.call(3, &asked).await?;
-    if answer.error_code != 0 {
-        return Ok(Err(answer.error_code));
+    let request = SyncGroupRequest::default()
+        .with_group_id(group_id(config))
+        .with_generation_id(identity.generation)
+        .with_member_id(text(&identity.id))
+        .with_group_instance_id(instance_id(config))
+        .with_assignments(assignments.into_iter().map(assignment).collect());
+    let response = channel.call(3, &request).await?;
+    if response.error_code != 0 {
+        return Ok(Err(response.error_code));
     }
-    if answer.assignment.is_empty() {
+    if response.assignment.is_empty() {
         return Ok(Ok(Vec::new()));
     }
-    let part: ConsumerProtocolAssignment = heard(ASSIGNMENT, answer.assignment)?;
-    let places = part
-        .assigned_partitions
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|at| Place::new(&topic.topic, *at as u32)));
+    let assignment: ConsumerProtocolAssignment =
+        decode_versioned(ASSIGNMENT_VERSION, response.assignment)?;
+    let places = assignment.assigned_partitions.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
+    });
     Ok(Ok(places.collect()))
 }
 
 /// Sends a heartbeat and returns Kafka's error code.
 pub(super) async fn heartbeat(
     channel: Channel,
-    how: &Membership,
-    who: &Identity,
+    config: &Membership,
+    identity: &Identity,
 ) -> io::Result<i16> {
-    let asked = HeartbeatRequest::default()
-        .with_group_id(group(how))
-        .with_generation_id(who.generation)
-        .with_member_id(text(&who.id))
-        .with_group_instance_id(instance(how));
-    Ok(channel.call(3, &asked).await?.error_code)
+    let request = HeartbeatRequest::default()
+        .with_group_id(group_id(config))
+        .with_generation_id(identity.generation)
+        .with_member_id(text(&identity.id))
+        .with_group_instance_id(instance_id(config));
+    Ok(channel.call(3, &request).await?.error_code)
 }
 
 /// Leaves the group.
-pub(super) async fn leave(channel: Channel, how: &Membership, who: &Identity) -> io::Result<()> {
-    let member = MemberIdentity::default().with_member_id(text(&who.id));
-    let asked = LeaveGroupRequest::default()
-        .with_group_id(group(how))
-        .with_members(vec![member.with_group_instance_id(instance(how))]);
-    channel.call(3, &asked).await.map(drop)
+pub(super) async fn leave(
+    channel: Channel,
+    config: &Membership,
+    identity: &Identity,
+) -> io::Result<()> {
+    let member = MemberIdentity::default().with_member_id(text(&identity.id));
+    let request = LeaveGroupRequest::default()
+        .with_group_id(group_id(config))
+        .with_members(vec![member.with_group_instance_id(instance_id(config))]);
+    channel.call(3, &request).await.map(drop)
 }
 
 /// Commits offsets. Returns the partition, error code and offset for each.
 pub(super) async fn commit(
     channel: Channel,
-    how: &Membership,
-    who: &Identity,
-    offsets: Vec<(Place, i64)>,
+    config: &Membership,
+    identity: &Identity,
+    offsets: Vec<(PartitionId, i64)>,
 ) -> io::Result<Offsets> {
-    let said = offsets.clone();
+    let sent = offsets.clone();
     let topics = by_topic(offsets).into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, offset)| {
             OffsetCommitRequestPartition::default()
@@ -228,38 +247,45 @@ pub(super) async fn commit(
             .with_name(topic_name(&topic))
             .with_partitions(partitions.collect())
     });
-    let asked = OffsetCommitRequest::default()
-        .with_group_id(group(how))
-        .with_generation_id_or_member_epoch(who.generation)
-        .with_member_id(text(&who.id))
-        .with_group_instance_id(instance(how))
+    let request = OffsetCommitRequest::default()
+        .with_group_id(group_id(config))
+        .with_generation_id_or_member_epoch(identity.generation)
+        .with_member_id(text(&identity.id))
+        .with_group_instance_id(instance_id(config))
         .with_topics(topics.collect());
-    let answer = channel.call(7, &asked).await?;
-    let told = answer.topics.into_iter();
-    let told = told.flat_map(|t| placed(&t.name, t.partitions, |p| p.partition_index));
-    let offset =
-        |place: &Place| said.iter().find(|(p, _)| p == place).map_or(-1, |(_, offset)| *offset);
-    Ok(told.map(|(place, p)| (place.clone(), p.error_code, offset(&place))).collect())
+    let response = channel.call(7, &request).await?;
+    let results = response.topics.into_iter();
+    let results =
+        results.flat_map(|t| with_partitions(&t.name, t.partitions, |p| p.partition_index));
+    let offset = |place: &PartitionId| {
+        sent.iter().find(|(p, _)| p == place).map_or(-1, |(_, offset)| *offset)
+    };
+    Ok(results.map(|(place, p)| (place.clone(), p.error_code, offset(&place))).collect())
 }
 
 /// Fetches the group's committed offsets. Returns the partition, error code and offset for each,
 /// with -1 if nothing was committed.
-pub(super) async fn reached(channel: Channel, name: &str, places: &[Place]) -> io::Result<Offsets> {
+pub(super) async fn fetch_offsets(
+    channel: Channel,
+    name: &str,
+    places: &[PartitionId],
+) -> io::Result<Offsets> {
     let topics = by_topic(places.iter().map(|place| (place.clone(), ())));
     let topics = topics.into_iter().map(|(topic, partitions)| {
         OffsetFetchRequestTopic::default()
             .with_name(topic_name(&topic))
             .with_partition_indexes(partitions.into_iter().map(|(index, ())| index).collect())
     });
-    let asked = OffsetFetchRequest::default()
+    let request = OffsetFetchRequest::default()
         .with_group_id(GroupId(text(name)))
         .with_topics(Some(topics.collect()));
-    let answer = channel.call(5, &asked).await?;
-    let whole = answer.error_code;
-    let told = answer.topics.into_iter();
-    let told = told.flat_map(|t| placed(&t.name, t.partitions, |p| p.partition_index));
-    let code = |code: i16| if whole == 0 { code } else { whole };
-    Ok(told.map(|(place, p)| (place, code(p.error_code), p.committed_offset)).collect())
+    let response = channel.call(5, &request).await?;
+    let top_level_code = response.error_code;
+    let results = response.topics.into_iter();
+    let results =
+        results.flat_map(|t| with_partitions(&t.name, t.partitions, |p| p.partition_index));
+    let code = |code: i16| if top_level_code == 0 { code } else { top_level_code };
+    Ok(results.map(|(place, p)| (place, code(p.error_code), p.committed_offset)).collect())
 }
 
 impl Cluster {
@@ -268,29 +294,35 @@ impl Cluster {
     pub async fn committed(
         &self,
         group: &str,
-        places: &[Place],
+        places: &[PartitionId],
         within: Duration,
-    ) -> Option<Vec<(Place, i64)>> {
+    ) -> Option<Vec<(PartitionId, i64)>> {
         let clock = self.host().clock();
-        let until = clock.now() + within;
-        while clock.now() < until {
-            let left = until.since(clock.now());
-            let found = clock.within(left, self.reached(group, places)).await.flatten();
+        let deadline = clock.now() + within;
+        while clock.now() < deadline {
+            let left = deadline.since(clock.now());
+            let found = clock.within(left, self.try_fetch_committed(group, places)).await.flatten();
             if found.is_some() {
                 return found;
             }
-            clock.sleep(PAUSE).await;
+            clock.sleep(BACKOFF).await;
         }
         None
     }
 
-    async fn reached(&self, group: &str, places: &[Place]) -> Option<Vec<(Place, i64)>> {
+    async fn try_fetch_committed(
+        &self,
+        group: &str,
+        places: &[PartitionId],
+    ) -> Option<Vec<(PartitionId, i64)>> {
         let addr = self.coordinator(group).await?;
         let host = self.host();
-        let channel = Channel::dial(host, self.thread(), &addr, host.name(), DIAL).await.ok()?;
-        let told = reached(channel, group, places).await.ok()?;
+        let channel = Channel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
+            .await
+            .ok()?;
+        let results = fetch_offsets(channel, group, places).await.ok()?;
         let each =
-            told.into_iter().map(|(place, code, offset)| (code == 0).then_some((place, offset)));
+            results.into_iter().map(|(place, code, offset)| (code == 0).then_some((place, offset)));
         each.collect()
     }
 }

@@ -17,18 +17,18 @@ use std::time::Duration;
 use host::{Addr, Host, Mono, Thread};
 
 use super::groups::{self, Identity};
-use super::{Begin, Cluster, Consumer, Fetched, Membership, codes, talk};
-use crate::Place;
+use super::{Begin, Cluster, Consumer, Fetched, Membership, codes, requests};
+use crate::PartitionId;
 use crate::channel::Channel;
 use crate::event::GroupEvent as Event;
 
 /// The backoff after a failure.
-const PAUSE: Duration = Duration::from_millis(50);
-const DIAL: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_millis(50);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a member spends on fetched records.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Takes {
+pub struct ProcessingTime {
     /// Time spent processing, during which heartbeats continue.
     pub works: Duration,
     /// Time spent stalled without heartbeats, as on a host that is swapping or suspended.
@@ -41,50 +41,50 @@ pub struct Member {
     thread: Thread,
     cluster: Cluster,
     reader: Consumer,
-    how: Membership,
-    who: Identity,
+    config: Membership,
+    identity: Identity,
     /// Whether the member must join, because it has no generation or an outdated one.
-    joins: bool,
+    needs_join: bool,
     coordinator: Option<Channel>,
     leaders: BTreeMap<i32, Channel>,
     /// The assigned partitions, each with the next offset to read if known.
-    places: BTreeMap<Place, Option<i64>>,
+    positions: BTreeMap<PartitionId, Option<i64>>,
     /// Offsets that are processed but not yet committed.
-    done: BTreeMap<Place, i64>,
-    beats: Mono,
-    commits: Mono,
+    uncommitted: BTreeMap<PartitionId, i64>,
+    next_heartbeat: Mono,
+    next_commit: Mono,
     /// A counter for fetching from the leaders round-robin.
-    turn: usize,
+    fetch_count: usize,
 }
 
 impl Member {
     /// Creates a member that has not joined its group yet. Its connections run on `thread`.
-    pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, how: Membership) -> Member {
-        for topic in &how.topics {
-            cluster.want(topic);
+    pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, config: Membership) -> Member {
+        for topic in &config.topics {
+            cluster.track_topic(topic);
         }
         Member {
-            reader: Consumer::new(host, thread, cluster, how.patience),
+            reader: Consumer::new(host, thread, cluster, config.patience),
             host: host.clone(),
             thread: thread.clone(),
             cluster: cluster.clone(),
-            how,
-            who: Identity::default(),
-            joins: true,
+            config,
+            identity: Identity::default(),
+            needs_join: true,
             coordinator: None,
             leaders: BTreeMap::new(),
-            places: BTreeMap::new(),
-            done: BTreeMap::new(),
-            beats: Mono(0),
-            commits: Mono(0),
-            turn: 0,
+            positions: BTreeMap::new(),
+            uncommitted: BTreeMap::new(),
+            next_heartbeat: Mono(0),
+            next_commit: Mono(0),
+            fetch_count: 0,
         }
     }
 
     /// The name that identifies this member in events: its instance id if it has one, otherwise its
     /// member id.
     fn name(&self) -> Arc<str> {
-        self.how.instance.as_deref().map_or_else(|| self.who.id.clone(), Arc::from)
+        self.config.instance.as_deref().map_or_else(|| self.identity.id.clone(), Arc::from)
     }
 
     fn now(&self) -> Mono {
@@ -93,224 +93,238 @@ impl Member {
 
     /// Participates in the group until `until`, then leaves. Fetched records are passed to
     /// `process`, which returns how long they take to process.
-    pub async fn take_part(&mut self, until: Mono, works: impl Fn(&Fetched<'_>) -> Takes) {
+    pub async fn take_part(
+        &mut self,
+        until: Mono,
+        process: impl Fn(&Fetched<'_>) -> ProcessingTime,
+    ) {
         while self.now() < until {
-            if self.joins {
+            if self.needs_join {
                 if self.join().await.is_none() {
-                    self.host.clock().sleep(PAUSE).await;
+                    self.host.clock().sleep(BACKOFF).await;
                 }
                 continue;
             }
-            self.does_what_is_due().await;
-            if !self.joins && !self.read(&works).await {
-                self.rest(until.min(self.now() + PAUSE)).await;
+            self.run_due_timers().await;
+            if !self.needs_join && !self.read(&process).await {
+                self.sleep_with_heartbeats(until.min(self.now() + BACKOFF)).await;
             }
         }
-        if self.how.leaves {
+        if self.config.leaves {
             self.commit().await;
         }
-        if self.how.leaves
-            && self.how.instance.is_none()
+        if self.config.leaves
+            && self.config.instance.is_none()
             && let Some(channel) = self.coordinator.clone()
         {
-            let left = groups::leave(channel, &self.how, &self.who);
-            let _ = self.host.clock().within(self.how.patience.request_timeout, left).await;
+            let leave = groups::leave(channel, &self.config, &self.identity);
+            let _ = self.host.clock().within(self.config.patience.request_timeout, leave).await;
         }
-        self.is_out();
-        self.who = Identity::default();
+        self.reset_membership();
+        self.identity = Identity::default();
     }
 
     /// Emits `Left` and drops the assignment and the uncommitted offsets.
-    fn is_out(&mut self) {
-        self.host.emit(Event::Left { group: self.how.group.clone() });
-        self.joins = true;
-        self.places.clear();
-        self.done.clear();
+    fn reset_membership(&mut self) {
+        self.host.emit(Event::Left { group: self.config.group.clone() });
+        self.needs_join = true;
+        self.positions.clear();
+        self.uncommitted.clear();
     }
 
     /// Handles an error code from the coordinator.
-    fn heeds(&mut self, code: i16) {
+    fn handle_error_code(&mut self, code: i16) {
         match code {
             0 => {}
             // The coordinator is loading, is unavailable or has moved.
             14..=16 => self.coordinator = None,
             // The group is rebalancing. Keep the current assignment until the member has rejoined.
-            27 => self.joins = true,
+            27 => self.needs_join = true,
             // The generation is outdated, or the member is unknown or fenced.
             22 | 25 | 82 => {
                 if code != 22 {
-                    self.who = Identity::default();
+                    self.identity = Identity::default();
                 }
-                self.is_out();
+                self.reset_membership();
             }
             _ => {}
         }
     }
 
     /// Sends a request to the coordinator. Returns `None` if there was no response.
-    async fn ask<T, F: Future<Output = io::Result<T>>>(
+    async fn call_coordinator<T, F: Future<Output = io::Result<T>>>(
         &mut self,
-        within: Duration,
-        question: impl FnOnce(Channel) -> F,
+        timeout: Duration,
+        send: impl FnOnce(Channel) -> F,
     ) -> Option<T> {
-        if self.coordinator.as_ref().is_none_or(Channel::closed) {
+        if self.coordinator.as_ref().is_none_or(Channel::is_closed) {
             self.coordinator = None;
-            let found = self.cluster.coordinator(&self.how.group).await?;
-            self.coordinator = Some(self.dial(&found).await?);
+            let addr = self.cluster.coordinator(&self.config.group).await?;
+            self.coordinator = Some(self.connect(&addr).await?);
         }
         let channel = self.coordinator.clone()?;
-        let answer = self.host.clock().within(within, question(channel)).await;
-        let answer = answer.and_then(Result::ok);
-        if answer.is_none() {
+        let response = self.host.clock().within(timeout, send(channel)).await;
+        let response = response.and_then(Result::ok);
+        if response.is_none() {
             self.coordinator = None;
         }
-        answer
+        response
     }
 
-    async fn dial(&self, to: &Addr) -> Option<Channel> {
+    async fn connect(&self, to: &Addr) -> Option<Channel> {
         let host = &self.host;
         let thread = &self.thread;
-        Channel::dial(host, thread, to, host.name(), DIAL).await.ok()
+        Channel::connect(host, thread, to, host.name(), CONNECT_TIMEOUT).await.ok()
     }
 
     /// Joins the next generation and receives an assignment. Returns `None` on failure.
     async fn join(&mut self) -> Option<()> {
-        if !self.how.cooperative {
+        if !self.config.cooperative {
             self.commit().await;
-            self.places.clear();
+            self.positions.clear();
         }
-        let how = self.how.clone();
-        let id = self.who.id.clone();
-        let owned: Vec<Place> = self.places.keys().cloned().collect();
-        self.host.emit(Event::Joins { group: how.group.clone() });
-        let within = how.rebalance + how.patience.request_timeout;
-        let joined = self.ask(within, |channel| groups::join(channel, &how, &id, &owned)).await?;
+        let config = self.config.clone();
+        let id = self.identity.id.clone();
+        let owned: Vec<PartitionId> = self.positions.keys().cloned().collect();
+        self.host.emit(Event::Joins { group: config.group.clone() });
+        let timeout = config.rebalance + config.patience.request_timeout;
+        let joined = self
+            .call_coordinator(timeout, |channel| groups::join(channel, &config, &id, &owned))
+            .await?;
         let joined = match joined {
             Ok(joined) => joined,
             // MEMBER_ID_REQUIRED: rejoin with the id that the coordinator assigned.
             Err((79, id)) => {
-                self.who.id = id;
+                self.identity.id = id;
                 return Some(());
             }
             Err((code, _)) => {
-                self.heeds(code);
+                self.handle_error_code(code);
                 return None;
             }
         };
-        self.who = joined.identity;
-        let group = how.group.clone();
-        let generation = self.who.generation;
+        self.identity = joined.identity;
+        let group = config.group.clone();
+        let generation = self.identity.generation;
         self.host.emit(Event::Joined { group, generation, member: self.name() });
-        let parts = match joined.wishes {
-            Some(wishes) => {
-                super::assign::assign(&wishes, &self.partitions(&wishes), how.cooperative)
-            }
+        let assignments = match joined.subscriptions {
+            Some(subscriptions) => super::assign::assign(
+                &subscriptions,
+                &self.partitions(&subscriptions),
+                config.cooperative,
+            ),
             None => BTreeMap::new(),
         };
-        let who = self.who.clone();
-        let part = self.ask(within, |channel| groups::sync(channel, &how, &who, parts)).await?;
-        match part {
-            Ok(part) => self.takes_over(part).await,
+        let identity = self.identity.clone();
+        let assignment = self
+            .call_coordinator(timeout, |channel| {
+                groups::sync(channel, &config, &identity, assignments)
+            })
+            .await?;
+        match assignment {
+            Ok(assignment) => self.apply_assignment(assignment).await,
             Err(code) => {
-                self.heeds(code);
+                self.handle_error_code(code);
                 None
             }
         }
     }
 
     /// Returns all partitions of the subscribed topics.
-    fn partitions(&self, wishes: &[super::assign::Wish]) -> BTreeSet<Place> {
-        let topics: BTreeSet<&Arc<str>> = wishes.iter().flat_map(|wish| &wish.topics).collect();
+    fn partitions(&self, subscriptions: &[super::assign::Subscription]) -> BTreeSet<PartitionId> {
+        let topics: BTreeSet<&Arc<str>> =
+            subscriptions.iter().flat_map(|subscription| &subscription.topics).collect();
         let all = topics.into_iter().flat_map(|topic| {
             let count = self.cluster.partitions(topic).unwrap_or(0);
-            (0..count).map(|partition| Place { topic: topic.clone(), partition })
+            (0..count).map(|partition| PartitionId { topic: topic.clone(), partition })
         });
         all.collect()
     }
 
     /// Applies a new assignment. If partitions were revoked, the member rejoins so that they can be
     /// reassigned.
-    async fn takes_over(&mut self, part: Vec<Place>) -> Option<()> {
+    async fn apply_assignment(&mut self, assignment: Vec<PartitionId>) -> Option<()> {
         let now = self.now();
-        (self.joins, self.beats) = (false, now + self.how.heartbeat);
-        let lost: Vec<Place> = self.places.keys().filter(|p| !part.contains(p)).cloned().collect();
-        if !lost.is_empty() {
+        (self.needs_join, self.next_heartbeat) = (false, now + self.config.heartbeat);
+        let revoked: Vec<PartitionId> =
+            self.positions.keys().filter(|p| !assignment.contains(p)).cloned().collect();
+        if !revoked.is_empty() {
             self.commit().await;
-            for place in &lost {
-                self.places.remove(place);
-                self.done.remove(place);
+            for place in &revoked {
+                self.positions.remove(place);
+                self.uncommitted.remove(place);
             }
-            self.joins = true;
+            self.needs_join = true;
         }
         self.host.emit(Event::Assigned {
-            group: self.how.group.clone(),
-            generation: self.who.generation,
+            group: self.config.group.clone(),
+            generation: self.identity.generation,
             member: self.name(),
-            places: part.clone(),
+            places: assignment.clone(),
         });
         // Other members may have advanced past offsets that were processed in an earlier
         // generation.
-        self.done.retain(|place, _| part.contains(place));
-        for place in part {
-            self.places.entry(place).or_insert(None);
+        self.uncommitted.retain(|place, _| assignment.contains(place));
+        for place in assignment {
+            self.positions.entry(place).or_insert(None);
         }
         Some(())
     }
 
     /// Looks up the start offsets of newly assigned partitions. Returns `false` if any is still
     /// unknown.
-    async fn begin(&mut self) -> bool {
-        let new = self.places.iter().filter(|(_, next)| next.is_none());
-        let new: Vec<Place> = new.map(|(place, _)| place.clone()).collect();
+    async fn init_positions(&mut self) -> bool {
+        let new = self.positions.iter().filter(|(_, next)| next.is_none());
+        let new: Vec<PartitionId> = new.map(|(place, _)| place.clone()).collect();
         if new.is_empty() {
             return true;
         }
-        let group = self.how.group.clone();
+        let group = self.config.group.clone();
         for place in &new {
             self.host.emit(Event::Asks { place: place.clone(), group: group.clone() });
         }
-        let within = self.how.patience.request_timeout;
-        let asked = new.clone();
-        let told = self.ask(within, |channel| {
+        let timeout = self.config.patience.request_timeout;
+        let partitions = new.clone();
+        let response = self.call_coordinator(timeout, |channel| {
             let group = group.clone();
-            async move { groups::reached(channel, &group, &asked).await }
+            async move { groups::fetch_offsets(channel, &group, &partitions).await }
         });
-        let Some(told) = told.await else { return false };
-        for (place, code, offset) in told {
+        let Some(response) = response.await else { return false };
+        for (place, code, offset) in response {
             if code != 0 {
-                self.heeds(code);
+                self.handle_error_code(code);
                 return false;
             }
             let group = group.clone();
             self.host.emit(Event::Found { place: place.clone(), group, offset });
-            let next = if offset >= 0 { Some(offset) } else { self.first(&place).await };
-            if let Some(known) = self.places.get_mut(&place) {
+            let next = if offset >= 0 { Some(offset) } else { self.reset_offset(&place).await };
+            if let Some(known) = self.positions.get_mut(&place) {
                 *known = next;
             }
         }
-        self.places.values().all(Option::is_some)
+        self.positions.values().all(Option::is_some)
     }
 
     /// Returns the offset to start from if none was committed, or if the committed one is out of
     /// range.
-    async fn first(&mut self, place: &Place) -> Option<i64> {
-        let time = match self.how.begin {
+    async fn reset_offset(&mut self, place: &PartitionId) -> Option<i64> {
+        let time = match self.config.begin {
             Begin::At(offset) => return Some(offset),
-            Begin::Start => talk::EARLIEST,
-            Begin::End => talk::LATEST,
+            Begin::Start => requests::EARLIEST,
+            Begin::End => requests::LATEST,
         };
-        let channel = self.leader(self.cluster.leader(place)?).await?;
-        let asked = talk::offsets(channel, vec![(place.clone(), time)]);
-        let told =
-            self.host.clock().within(self.how.patience.request_timeout, asked).await?.ok()?;
-        told.first().filter(|(_, code, _)| *code == 0).map(|(_, _, offset)| *offset)
+        let channel = self.leader_channel(self.cluster.leader(place)?).await?;
+        let request = requests::list_offsets(channel, vec![(place.clone(), time)]);
+        let response =
+            self.host.clock().within(self.config.patience.request_timeout, request).await?.ok()?;
+        response.first().filter(|(_, code, _)| *code == 0).map(|(_, _, offset)| *offset)
     }
 
-    async fn leader(&mut self, node: i32) -> Option<Channel> {
-        if let Some(channel) = self.leaders.get(&node).filter(|channel| !channel.closed()) {
+    async fn leader_channel(&mut self, node: i32) -> Option<Channel> {
+        if let Some(channel) = self.leaders.get(&node).filter(|channel| !channel.is_closed()) {
             return Some(channel.clone());
         }
-        let channel = self.cluster.dial(&self.thread, node).await.ok();
+        let channel = self.cluster.connect(&self.thread, node).await.ok();
         match &channel {
             Some(channel) => drop(self.leaders.insert(node, channel.clone())),
             None => self.cluster.refresh(),
@@ -320,12 +334,12 @@ impl Member {
 
     /// Fetches from one of the leaders and processes the records. Returns `false` if nothing could
     /// be fetched.
-    async fn read(&mut self, works: &impl Fn(&Fetched<'_>) -> Takes) -> bool {
-        if self.places.is_empty() || !self.begin().await {
+    async fn read(&mut self, process: &impl Fn(&Fetched<'_>) -> ProcessingTime) -> bool {
+        if self.positions.is_empty() || !self.init_positions().await {
             return false;
         }
-        let mut by_leader: BTreeMap<i32, Vec<(Place, i64)>> = BTreeMap::new();
-        for (place, next) in &self.places {
+        let mut by_leader: BTreeMap<i32, Vec<(PartitionId, i64)>> = BTreeMap::new();
+        for (place, next) in &self.positions {
             match (self.cluster.leader(place), next) {
                 (Some(leader), Some(next)) => {
                     by_leader.entry(leader).or_default().push((place.clone(), *next));
@@ -333,14 +347,14 @@ impl Member {
                 _ => self.cluster.refresh(),
             }
         }
-        self.turn += 1;
-        let at = self.turn % by_leader.len().max(1);
+        self.fetch_count += 1;
+        let at = self.fetch_count % by_leader.len().max(1);
         let Some((node, from)) = by_leader.into_iter().nth(at) else { return false };
-        let Some(channel) = self.leader(node).await else { return false };
-        let patience = self.how.patience;
-        let within = patience.wait + patience.request_timeout;
-        let fetched = talk::fetch(channel, from.clone(), patience);
-        let Some(Ok(parts)) = self.host.clock().within(within, fetched).await else {
+        let Some(channel) = self.leader_channel(node).await else { return false };
+        let options = self.config.patience;
+        let timeout = options.wait + options.request_timeout;
+        let fetched = requests::fetch(channel, from.clone(), options);
+        let Some(Ok(parts)) = self.host.clock().within(timeout, fetched).await else {
             self.leaders.remove(&node);
             self.cluster.refresh();
             return false;
@@ -348,17 +362,17 @@ impl Member {
         for (place, part) in parts {
             let Some((_, next)) = from.iter().find(|(known, _)| *known == place) else { continue };
             if part.error != 0 {
-                self.unread(&place, part.error).await;
+                self.handle_fetch_error(&place, part.error).await;
                 continue;
             }
-            let takes = host::Mutex::new((Takes::default(), *next));
+            let processing_time = host::Mutex::new((ProcessingTime::default(), *next));
             let sink = |fetched: Fetched<'_>| {
                 let first = fetched.records.first().map_or(*next, |(offset, _)| *offset);
-                *takes.lock() = (works(&fetched), first);
+                *processing_time.lock() = (process(&fetched), first);
             };
-            let Some(end) = self.reader.take(&place, &part, *next, &sink) else { return false };
-            let (takes, first) = *takes.lock();
-            if end > *next && !self.worked(&place, (first, end), takes).await {
+            let Some(end) = self.reader.deliver(&place, &part, *next, &sink) else { return false };
+            let (processing_time, first) = *processing_time.lock();
+            if end > *next && !self.process_records(&place, (first, end), processing_time).await {
                 return true;
             }
         }
@@ -366,113 +380,118 @@ impl Member {
     }
 
     /// Handles a fetch error for one partition.
-    async fn unread(&mut self, place: &Place, code: i16) {
+    async fn handle_fetch_error(&mut self, place: &PartitionId, code: i16) {
         if code != codes::OUT_OF_RANGE {
             return self.cluster.refresh();
         }
         // The committed offset is no longer in the log.
-        if let Some(first) = self.first(place).await {
-            self.places.insert(place.clone(), Some(first));
+        if let Some(first) = self.reset_offset(place).await {
+            self.positions.insert(place.clone(), Some(first));
         }
     }
 
     /// Spends the processing time for the records `first..end`. Returns `false` if the partition is
     /// no longer assigned, or if the member must rejoin before it continues.
-    async fn worked(&mut self, place: &Place, (first, end): (i64, i64), takes: Takes) -> bool {
-        self.host.clock().sleep(takes.stands).await;
-        self.rest(self.now() + takes.works).await;
-        if !self.places.contains_key(place) {
+    async fn process_records(
+        &mut self,
+        place: &PartitionId,
+        (first, end): (i64, i64),
+        processing_time: ProcessingTime,
+    ) -> bool {
+        self.host.clock().sleep(processing_time.stands).await;
+        self.sleep_with_heartbeats(self.now() + processing_time.works).await;
+        if !self.positions.contains_key(place) {
             return false;
         }
         self.host.emit(Event::Consumed {
             place: place.clone(),
-            group: self.how.group.clone(),
-            generation: self.who.generation,
+            group: self.config.group.clone(),
+            generation: self.identity.generation,
             first,
             end,
         });
-        self.places.insert(place.clone(), Some(end));
-        self.done.insert(place.clone(), end);
-        if self.how.commit_every.is_zero() {
+        self.positions.insert(place.clone(), Some(end));
+        self.uncommitted.insert(place.clone(), end);
+        if self.config.commit_every.is_zero() {
             self.commit().await;
         }
-        !self.joins
+        !self.needs_join
     }
 
     /// Sleeps until `until` while sending heartbeats.
-    async fn rest(&mut self, until: Mono) {
+    async fn sleep_with_heartbeats(&mut self, until: Mono) {
         while self.now() < until {
-            self.host.clock().sleep_until(until.min(self.beats)).await;
-            self.beat().await;
+            self.host.clock().sleep_until(until.min(self.next_heartbeat)).await;
+            self.heartbeat_if_due().await;
         }
     }
 
-    async fn does_what_is_due(&mut self) {
-        self.beat().await;
-        if !self.how.commit_every.is_zero() && self.now() >= self.commits {
-            self.commits = self.now() + self.how.commit_every;
+    async fn run_due_timers(&mut self) {
+        self.heartbeat_if_due().await;
+        if !self.config.commit_every.is_zero() && self.now() >= self.next_commit {
+            self.next_commit = self.now() + self.config.commit_every;
             self.commit().await;
         }
     }
 
     /// Sends a heartbeat if one is due.
-    async fn beat(&mut self) {
-        if self.now() < self.beats {
+    async fn heartbeat_if_due(&mut self) {
+        if self.now() < self.next_heartbeat {
             return;
         }
-        self.beats = self.now() + self.how.heartbeat;
-        if self.who.id.is_empty() {
+        self.next_heartbeat = self.now() + self.config.heartbeat;
+        if self.identity.id.is_empty() {
             return;
         }
-        let how = self.how.clone();
-        let who = self.who.clone();
-        let within = how.patience.request_timeout;
-        let code =
-            self.ask(within, |channel| async move { groups::heartbeat(channel, &how, &who).await });
+        let config = self.config.clone();
+        let identity = self.identity.clone();
+        let timeout = config.patience.request_timeout;
+        let code = self.call_coordinator(timeout, |channel| async move {
+            groups::heartbeat(channel, &config, &identity).await
+        });
         if let Some(code) = code.await {
-            self.heeds(code);
+            self.handle_error_code(code);
         }
     }
 
     /// Commits the processed offsets.
     async fn commit(&mut self) {
-        let done: Vec<(Place, i64)> = std::mem::take(&mut self.done).into_iter().collect();
-        if done.is_empty() {
+        let offsets: Vec<(PartitionId, i64)> =
+            std::mem::take(&mut self.uncommitted).into_iter().collect();
+        if offsets.is_empty() {
             return;
         }
-        let how = self.how.clone();
-        let who = self.who.clone();
-        let group = how.group.clone();
-        let generation = who.generation;
-        for (place, offset) in &done {
+        let config = self.config.clone();
+        let identity = self.identity.clone();
+        let group = config.group.clone();
+        let generation = identity.generation;
+        for (place, offset) in &offsets {
             let place = place.clone();
             let group = group.clone();
             let offset = *offset;
             self.host.emit(Event::Commits { place, group, generation, offset });
         }
-        let within = how.patience.request_timeout;
-        let sent = done.clone();
-        let asked = how;
-        let told =
-            self.ask(
-                within,
-                |channel| async move { groups::commit(channel, &asked, &who, sent).await },
-            );
-        let Some(told) = told.await else {
+        let timeout = config.patience.request_timeout;
+        let sent = offsets.clone();
+        let request_config = config;
+        let response = self.call_coordinator(timeout, |channel| async move {
+            groups::commit(channel, &request_config, &identity, sent).await
+        });
+        let Some(response) = response.await else {
             self.host.emit(Event::CommitRefused { group, generation, code: 0 });
             // Retry these offsets with the next commit.
-            for (place, offset) in done {
-                self.done.entry(place).or_insert(offset);
+            for (place, offset) in offsets {
+                self.uncommitted.entry(place).or_insert(offset);
             }
             return;
         };
-        for (place, code, offset) in told {
+        for (place, code, offset) in response {
             let group = group.clone();
             if code == 0 {
                 self.host.emit(Event::Committed { place, group, generation, offset });
             } else {
                 self.host.emit(Event::CommitRefused { group, generation, code });
-                self.heeds(code);
+                self.handle_error_code(code);
             }
         }
     }

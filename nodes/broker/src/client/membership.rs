@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Begin, Patience};
+use super::{Begin, FetchOptions};
 
 /// The settings of a consumer group member.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Membership {
     /// Where to start if the group has no committed offset.
     pub begin: Begin,
     /// The fetch sizes and timeouts.
-    pub patience: Patience,
+    pub patience: FetchOptions,
 }
 
 impl Membership {

@@ -12,81 +12,92 @@ use crate::config::Own;
 
 /// The type of a config value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Flag = 1,
-    Text = 2,
+pub(crate) enum ConfigType {
+    Boolean = 1,
+    String = 2,
     Int = 3,
     Long = 5,
     List = 7,
 }
 
-impl Kind {
+impl ConfigType {
     /// Returns the smallest integer type that holds `max`.
-    pub(crate) fn up_to(most: i64) -> Kind {
-        if i32::try_from(most).is_ok() { Kind::Int } else { Kind::Long }
+    pub(crate) fn for_max(max: i64) -> ConfigType {
+        if i32::try_from(max).is_ok() { ConfigType::Int } else { ConfigType::Long }
     }
 }
 
 /// A broker setting as reported by DescribeConfigs.
-pub(crate) struct Told {
+pub(crate) struct BrokerSetting {
     pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+    pub(crate) config_type: ConfigType,
     pub(crate) value: String,
     /// The default value.
-    pub(crate) usual: String,
-    pub(crate) about: &'static str,
+    pub(crate) default: String,
+    pub(crate) doc: &'static str,
 }
 
 /// Formats a value as it appears in a Kafka configuration.
 trait AsKafka {
-    const KIND: Kind;
+    const CONFIG_TYPE: ConfigType;
     fn text(&self) -> String;
 }
 
 impl AsKafka for u64 {
-    const KIND: Kind = Kind::Int;
+    const CONFIG_TYPE: ConfigType = ConfigType::Int;
     fn text(&self) -> String {
         self.to_string()
     }
 }
 
 impl AsKafka for bool {
-    const KIND: Kind = Kind::Flag;
+    const CONFIG_TYPE: ConfigType = ConfigType::Boolean;
     fn text(&self) -> String {
         self.to_string()
     }
 }
 
 impl AsKafka for Duration {
-    const KIND: Kind = Kind::Long;
+    const CONFIG_TYPE: ConfigType = ConfigType::Long;
     fn text(&self) -> String {
         self.as_millis().to_string()
     }
 }
 
 impl AsKafka for Size {
-    const KIND: Kind = Kind::Int;
+    const CONFIG_TYPE: ConfigType = ConfigType::Int;
     fn text(&self) -> String {
         self.0.to_string()
     }
 }
 
-fn told<T: AsKafka>(name: &'static str, ours: &str, value: &T, usual: &T) -> Told {
-    let about = Own::fields().into_iter().find(|field| field.name == ours);
-    let about = about.map_or("", |field| field.about);
-    Told { name, kind: T::KIND, value: value.text(), usual: usual.text(), about }
+fn describe<T: AsKafka>(
+    name: &'static str,
+    field_name: &str,
+    value: &T,
+    default: &T,
+) -> BrokerSetting {
+    let doc = Own::fields().into_iter().find(|field| field.name == field_name);
+    let doc = doc.map_or("", |field| field.about);
+    BrokerSetting {
+        name,
+        config_type: T::CONFIG_TYPE,
+        value: value.text(),
+        default: default.text(),
+        doc,
+    }
 }
 
-macro_rules! named {
+macro_rules! kafka_settings {
     ($config:ident $default:ident: $($name:literal $field:ident;)+) => {
         vec![$(describe($name, stringify!($field), &$config.$field, &$default.$field)),+]
     };
 }
 
 /// Returns all reported broker settings, sorted by name.
-pub(crate) fn all(own: &Own) -> Vec<Told> {
-    let usual = Own::default();
-    let mut all = named! { own usual:
+pub(crate) fn all(config: &Own) -> Vec<BrokerSetting> {
+    let default = Own::default();
+    let mut all = kafka_settings! { config default:
         "auto.create.topics.enable" auto_create;
         "broker.heartbeat.interval.ms" heartbeat_interval;
         "broker.session.timeout.ms" session_timeout;
@@ -102,14 +113,14 @@ pub(crate) fn all(own: &Own) -> Vec<Told> {
         "socket.request.max.bytes" request_max;
         "unclean.leader.election.enable" unclean_election;
     };
-    all.extend(KNOWN.iter().map(|known| Told {
-        name: known.of_broker,
-        kind: Kind::up_to(known.most),
-        value: (known.usual)(own).to_string(),
-        usual: (known.usual)(&usual).to_string(),
-        about: known.about,
+    all.extend(KNOWN.iter().map(|spec| BrokerSetting {
+        name: spec.broker_name,
+        config_type: ConfigType::for_max(spec.max),
+        value: (spec.broker_value)(config).to_string(),
+        default: (spec.broker_value)(&default).to_string(),
+        doc: spec.doc,
     }));
-    all.sort_by_key(|told| told.name);
+    all.sort_by_key(|setting| setting.name);
     all
 }
 
@@ -121,14 +132,14 @@ mod tests {
     #[test]
     fn values_are_reported_in_kafka_units() {
         let all = all(&own(&[("session_timeout", "12s"), ("message_max", "2KiB")]));
-        let told = |name: &str| {
-            let told = all.iter().find(|told| told.name == name).unwrap();
-            assert!(!told.about.is_empty(), "{name}");
-            (told.value.clone(), told.usual.clone())
+        let setting = |name: &str| {
+            let setting = all.iter().find(|setting| setting.name == name).unwrap();
+            assert!(!setting.doc.is_empty(), "{name}");
+            (setting.value.clone(), setting.default.clone())
         };
-        assert_eq!(told("broker.session.timeout.ms"), ("12000".into(), "9000".into()));
-        assert_eq!(told("message.max.bytes"), ("2048".into(), "1048588".into()));
-        assert_eq!(told("auto.create.topics.enable"), ("true".into(), "true".into()));
+        assert_eq!(setting("broker.session.timeout.ms"), ("12000".into(), "9000".into()));
+        assert_eq!(setting("message.max.bytes"), ("2048".into(), "1048588".into()));
+        assert_eq!(setting("auto.create.topics.enable"), ("true".into(), "true".into()));
         assert!(
             all.windows(2).all(|pair| pair[0].name < pair[1].name),
             "names are sorted and unique"

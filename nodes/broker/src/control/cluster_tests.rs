@@ -27,30 +27,30 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Ask, Asking, Control, Image, Peers};
+use super::{Control, ControllerRequest, ControllerResponseFuture, Image, Peers};
 use crate::config::Config;
-use crate::place::Place;
+use crate::place::PartitionId;
 use crate::wire::{text, topic_name};
 
-type Known = Arc<Mutex<BTreeMap<Addr, Control>>>;
+type Registry = Arc<Mutex<BTreeMap<Addr, Control>>>;
 
 /// Calls the target broker directly instead of connecting to it.
-struct Calls(Known);
+struct DirectCalls(Registry);
 
-impl Peers for Calls {
-    fn ask(&self, to: &Addr, ask: Ask, _: Duration) -> Asking {
+impl Peers for DirectCalls {
+    fn send(&self, to: &Addr, request: ControllerRequest, _: Duration) -> ControllerResponseFuture {
         let control = self.0.lock().get(to).cloned();
         Box::pin(async move {
             let control = control.ok_or(io::ErrorKind::ConnectionRefused)?;
-            Ok(control.serve(ask).await)
+            Ok(control.serve(request).await)
         })
     }
 }
 
 struct Cluster {
     dir: PathBuf,
-    all: Vec<Member>,
-    known: Known,
+    members: Vec<Member>,
+    registry: Registry,
     machines: BTreeMap<u64, Machine>,
     boots: u64,
 }
@@ -68,12 +68,18 @@ impl Cluster {
             client_addr: Addr(format!("n{}:7001", i + 1)),
         };
         let all = free.iter().enumerate().map(member).collect();
-        Cluster { dir, all, known: Known::default(), machines: BTreeMap::new(), boots: 0 }
+        Cluster {
+            dir,
+            members: all,
+            registry: Registry::default(),
+            machines: BTreeMap::new(),
+            boots: 0,
+        }
     }
 
     /// Boots a broker up to the point where Raft is running.
     fn boot(&mut self, id: u64) {
-        let member = &self.all[id as usize - 1];
+        let member = &self.members[id as usize - 1];
         // A real host seeds its random streams from its name and process. All brokers share this
         // process, so each boot needs a unique name.
         self.boots += 1;
@@ -86,18 +92,22 @@ impl Cluster {
             ("snapshot_every", "20"),
         ];
         settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
-        let members = Members { me: id, all: self.all.clone() };
+        let members = Members { me: id, all: self.members.clone() };
         let host = machine.host();
-        let calls = Calls(self.known.clone());
+        let calls = DirectCalls(self.registry.clone());
         self.machines.insert(id, machine);
         let start =
             async move { super::start(&host, &config, &members, Box::new(calls)).await.unwrap() };
-        let control = self.on(id, start);
-        self.known.lock().insert(self.all[id as usize - 1].client_addr.clone(), control);
+        let control = self.run_on(id, start);
+        self.registry.lock().insert(self.members[id as usize - 1].client_addr.clone(), control);
     }
 
     /// Runs `work` on the host of broker `id` and returns its result.
-    fn on<T: Send + 'static>(&self, id: u64, work: impl Future<Output = T> + Send + 'static) -> T {
+    fn run_on<T: Send + 'static>(
+        &self,
+        id: u64,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
         let (tx, rx) = std::sync::mpsc::channel();
         self.machines[&id].host().thread("test").spawn("test", async move {
             let _ = tx.send(work.await);
@@ -106,68 +116,73 @@ impl Cluster {
     }
 
     fn control(&self, id: u64) -> Control {
-        self.known.lock()[&self.all[id as usize - 1].client_addr].clone()
+        self.registry.lock()[&self.members[id as usize - 1].client_addr].clone()
     }
 
     /// Like `run_on`, but passes the broker's `Control` to `work`.
-    fn with<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    fn with_control<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         id: u64,
         work: impl FnOnce(Control) -> F,
     ) -> T {
-        self.on(id, work(self.control(id)))
+        self.run_on(id, work(self.control(id)))
     }
 
     /// Waits until the metadata of broker `id` satisfies `predicate`, and returns the image.
-    fn until(&self, id: u64, so: impl Fn(&Image) -> bool + Send + Sync + 'static) -> Arc<Image> {
-        self.with(id, |control| async move {
-            control.metadata().until(|image| so(image).then_some(())).await;
+    fn wait_for_image(
+        &self,
+        id: u64,
+        predicate: impl Fn(&Image) -> bool + Send + Sync + 'static,
+    ) -> Arc<Image> {
+        self.with_control(id, |control| async move {
+            control.metadata().wait_for(|image| predicate(image).then_some(())).await;
             control.metadata().image()
         })
     }
 
     fn register(&self, id: u64) -> i64 {
-        self.with(id, |control| async move {
+        self.with_control(id, |control| async move {
             control.register(false).await;
-            control.begin(false);
+            control.spawn_tasks(false);
             control.epoch()
         })
     }
 
     /// Kills a broker's process without a clean shutdown.
     fn crash(&mut self, id: u64) {
-        self.known.lock().remove(&self.all[id as usize - 1].client_addr);
+        self.registry.lock().remove(&self.members[id as usize - 1].client_addr);
         self.machines.remove(&id).unwrap().shutdown();
     }
 
-    fn ids(&self, id: u64) -> [i64; 2] {
-        self.with(id, |control| async move {
+    fn two_producer_ids(&self, id: u64) -> [i64; 2] {
+        self.with_control(id, |control| async move {
             [control.producer_id().await, control.producer_id().await]
         })
     }
 
     /// Returns the Metadata response of broker `id` for the topic `name`.
-    fn ask(&self, id: u64, name: &str, creates: bool) -> MetadataResponseTopic {
+    fn topic_metadata(&self, id: u64, name: &str, auto_create: bool) -> MetadataResponseTopic {
         let name = topic_name(name);
         let topic = MetadataRequestTopic::default().with_name(Some(name));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![topic]))
-            .with_allow_auto_topic_creation(creates);
-        let told = self.with(id, |control| async move { control.metadata_of(request, 9).await });
-        assert!(told.brokers.iter().any(|b| b.node_id.0 == id as i32 && b.port == 7001));
-        told.topics.into_iter().next().unwrap()
+            .with_allow_auto_topic_creation(auto_create);
+        let response = self
+            .with_control(id, |control| async move { control.handle_metadata(request, 9).await });
+        assert!(response.brokers.iter().any(|b| b.node_id.0 == id as i32 && b.port == 7001));
+        response.topics.into_iter().next().unwrap()
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        self.known.lock().clear();
+        self.registry.lock().clear();
         self.machines.clear();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
-fn three(name: &str) -> Cluster {
+fn three_brokers(name: &str) -> Cluster {
     let mut cluster = Cluster::new(name);
     (1..=3).for_each(|id| cluster.boot(id));
     (1..=3).for_each(|id| assert!(cluster.register(id) > 0));
@@ -176,29 +191,29 @@ fn three(name: &str) -> Cluster {
 
 #[test]
 fn any_broker_serves_controller_requests() {
-    let cluster = three("control");
+    let cluster = three_brokers("control");
     let exists = ResponseError::TopicAlreadyExists.code();
     for id in 1..=3 {
-        let made = cluster.with(id, |c| async move { c.create_topic("t", 3, 3).await });
-        assert_eq!(made, if id == 1 { Ok(()) } else { Err(exists) });
+        let created = cluster.with_control(id, |c| async move { c.create_topic("t", 3, 3).await });
+        assert_eq!(created, if id == 1 { Ok(()) } else { Err(exists) });
         // Brokers other than the one that served the request may apply the entry later.
-        cluster.until(id, |image| image.topics.contains_key("t"));
-        let told = cluster.ask(id, "t", false);
-        assert_eq!((told.error_code, told.partitions.len()), (0, 3));
+        cluster.wait_for_image(id, |image| image.topics.contains_key("t"));
+        let response = cluster.topic_metadata(id, "t", false);
+        assert_eq!((response.error_code, response.partitions.len()), (0, 3));
     }
-    assert_eq!(cluster.ask(2, "x", false).error_code, 3, "UNKNOWN_TOPIC_OR_PARTITION");
-    assert_eq!(cluster.ask(2, "x/y", true).error_code, 17, "INVALID_TOPIC_EXCEPTION");
-    let made = cluster.ask(3, "x", true);
-    assert_eq!((made.error_code, made.partitions.len()), (0, 3));
-    assert!(made.partitions.iter().all(|p| p.leader_id.0 > 0 && p.replica_nodes.len() == 3));
+    assert_eq!(cluster.topic_metadata(2, "x", false).error_code, 3, "UNKNOWN_TOPIC_OR_PARTITION");
+    assert_eq!(cluster.topic_metadata(2, "x/y", true).error_code, 17, "INVALID_TOPIC_EXCEPTION");
+    let created = cluster.topic_metadata(3, "x", true);
+    assert_eq!((created.error_code, created.partitions.len()), (0, 3));
+    assert!(created.partitions.iter().all(|p| p.leader_id.0 > 0 && p.replica_nodes.len() == 3));
 
-    let topic = |name: &str, partitions, copies| {
+    let topic = |name: &str, partitions, replication_factor| {
         CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(partitions)
-            .with_replication_factor(copies)
+            .with_replication_factor(replication_factor)
     };
-    let cleaned_by = |policy: &'static str| {
+    let cleanup_policy = |policy: &'static str| {
         let config = CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str("cleanup.policy"))
             .with_value(Some(StrBytes::from_static_str(policy)));
@@ -206,62 +221,66 @@ fn any_broker_serves_controller_requests() {
     };
     let request = CreateTopicsRequest::default().with_timeout_ms(5000).with_topics(vec![
         topic("y", -1, -1),
-        topic("y", 1, 1).with_configs(cleaned_by("compact")),
+        topic("y", 1, 1).with_configs(cleanup_policy("compact")),
         topic("z", 1001, 1),
         topic("z", 1, 4),
         topic("z", 1, 0),
-        topic("z", 1, 1).with_configs(cleaned_by("compact")),
-        topic("w", 1, 1).with_configs(cleaned_by("delete")),
+        topic("z", 1, 1).with_configs(cleanup_policy("compact")),
+        topic("w", 1, 1).with_configs(cleanup_policy("delete")),
     ]);
     for id in 1..=3 {
         let request = request.clone();
-        let told = cluster.with(id, |c| async move { c.create_topics(request).await });
-        let codes: Vec<i16> = told.topics.iter().map(|topic| topic.error_code).collect();
+        let response = cluster.with_control(id, |c| async move { c.create_topics(request).await });
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         let first = if id == 1 { 0 } else { exists };
         assert_eq!(codes, [first, exists, 37, 38, 38, 40, first]);
-        let there = cluster.control(id).metadata().whole().topics.contains_key("y");
-        assert!(there || id > 1, "a new topic is visible on the broker that served the request");
+        let visible = cluster.control(id).metadata().full_image().topics.contains_key("y");
+        assert!(visible || id > 1, "a new topic is visible on the broker that served the request");
     }
 
-    let mut ids: Vec<i64> = (1..=3).flat_map(|id| cluster.ids(id)).collect();
+    let mut ids: Vec<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
     ids.sort_unstable();
     ids.dedup();
     assert_eq!(ids.len(), 6, "{ids:?}");
     let transactional = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(StrBytes::from_static_str("x"))));
-    let told = cluster.with(1, |c| async move { c.init_producer_id(transactional).await });
-    assert_eq!((told.error_code, told.producer_id.0), (53, -1));
+    let response =
+        cluster.with_control(1, |c| async move { c.init_producer_id(transactional).await });
+    assert_eq!((response.error_code, response.producer_id.0), (53, -1));
 }
 
 #[test]
 fn topic_changes_through_any_broker_reach_all_brokers() {
-    let cluster = three("admin");
+    let cluster = three_brokers("admin");
     for id in 1..=3 {
-        cluster.with(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
-        let told = cluster.with(id, |c| async move {
+        cluster.with_control(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
+        let response = cluster.with_control(id, |c| async move {
             let grown = c.create_partitions(extend("t", 5)).await.results.remove(0);
             let shrunk = c.create_partitions(extend("t", 4)).await.results.remove(0);
-            let right = c.incremental_alter_configs(set("t", "retention.ms", "5000")).await;
-            let wrong = c.incremental_alter_configs(set("t", "retention.ms", "soon")).await;
-            let kept = c.metadata().image().topics["t"].settings.in_force("retention.ms", &c.own);
-            assert_eq!(kept, 5000);
-            let gone = c.delete_topics(delete("t")).await.responses.remove(0);
+            let valid = c.incremental_alter_configs(set("t", "retention.ms", "5000")).await;
+            let invalid = c.incremental_alter_configs(set("t", "retention.ms", "soon")).await;
+            let retention_ms = c.metadata().image().topics["t"]
+                .settings
+                .effective_value("retention.ms", &c.config);
+            assert_eq!(retention_ms, 5000);
+            let deleted = c.delete_topics(delete("t")).await.responses.remove(0);
             assert!(
                 c.metadata().image().topics.is_empty(),
                 "a deleted topic is gone on the broker that served the request"
             );
             let again = c.delete_topics(delete("t")).await.responses.remove(0);
-            let configured = [right, wrong].map(|told| told.responses[0].error_code);
-            [grown.error_code, shrunk.error_code, gone.error_code, again.error_code]
+            let configured = [valid, invalid].map(|response| response.responses[0].error_code);
+            [grown.error_code, shrunk.error_code, deleted.error_code, again.error_code]
                 .into_iter()
                 .chain(configured)
                 .collect::<Vec<_>>()
         });
-        assert_eq!(told, [0, 37, 0, 3, 0, 40], "n{id}");
+        assert_eq!(response, [0, 37, 0, 3, 0, 40], "n{id}");
     }
     for id in 1..=3 {
-        let image = cluster.until(id, |image| image.topics.is_empty() && image.first_epoch >= 3);
-        assert_eq!(image.partitions(), 0);
+        let image =
+            cluster.wait_for_image(id, |image| image.topics.is_empty() && image.first_epoch >= 3);
+        assert_eq!(image.partition_count(), 0);
     }
 }
 
@@ -286,15 +305,15 @@ fn set(topic: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
 
 #[test]
 fn alter_partition_is_applied_once_and_reaches_all_brokers() {
-    let cluster = three("wishes");
-    cluster.with(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    let cluster = three_brokers("wishes");
+    cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     for id in 1..=3 {
-        let place = Place::new("t", id - 1);
-        let image = cluster.until(1, |image| image.topics.contains_key("t"));
+        let place = PartitionId::new("t", id - 1);
+        let image = cluster.wait_for_image(1, |image| image.topics.contains_key("t"));
         let state = image.partition("t", id - 1).unwrap().clone();
         let leader = state.leader as u64;
-        cluster.until(leader, |image| image.topics.contains_key("t"));
-        let shrunk = cluster.with(leader, |c| async move {
+        cluster.wait_for_image(leader, |image| image.topics.contains_key("t"));
+        let shrunk = cluster.with_control(leader, |c| async move {
             let old = (state.leader_epoch, state.partition_epoch);
             let done = c.alter_partition(&place, old.0, old.1, &[state.leader]).await;
             let stale = c.alter_partition(&place, old.0, old.1, &state.replicas).await;
@@ -308,47 +327,48 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
         assert_eq!(shrunk, (vec![leader as i32], 1));
     }
     // The next request waits for its own log entry, so all earlier entries are in the log by then.
-    cluster.with(1, |c| async move { c.create_topic("last", 1, 1).await }).unwrap();
+    cluster.with_control(1, |c| async move { c.create_topic("last", 1, 1).await }).unwrap();
     for id in 1..=3 {
-        let image = cluster.until(id, |image| image.topics.contains_key("last"));
-        let ends: Vec<i64> = image.topics["t"].partitions.iter().map(|p| p.watermark).collect();
-        assert_eq!(ends, [70, 71, 72]);
+        let image = cluster.wait_for_image(id, |image| image.topics.contains_key("last"));
+        let watermarks: Vec<i64> =
+            image.topics["t"].partitions.iter().map(|p| p.watermark).collect();
+        assert_eq!(watermarks, [70, 71, 72]);
     }
 }
 
 #[test]
 fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
-    let mut cluster = three("controller");
-    cluster.with(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
-    let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.ids(id)).collect();
+    let mut cluster = three_brokers("controller");
+    cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
     let dead = cluster.control(1).controller();
     assert!((1..=3).contains(&dead));
     let old = cluster.control(dead as u64).epoch();
     cluster.crash(dead as u64);
     for id in (1..=3).filter(|id| *id != dead as u64) {
-        let image = cluster.until(id, move |image| !image.lives(dead));
+        let image = cluster.wait_for_image(id, move |image| !image.is_alive(dead));
         for state in &image.topics["t"].partitions {
             assert!(state.leader > 0 && state.leader != dead, "{state:?}");
             assert!(!state.isr.contains(&dead) && state.isr.len() == 2, "{state:?}");
         }
-        let told = cluster.ask(id, "t", false);
-        assert!(told.partitions.iter().all(|p| p.offline_replicas == [BrokerId(dead)]));
-        ids.extend(cluster.ids(id));
+        let response = cluster.topic_metadata(id, "t", false);
+        assert!(response.partitions.iter().all(|p| p.offline_replicas == [BrokerId(dead)]));
+        ids.extend(cluster.two_producer_ids(id));
     }
     cluster.boot(dead as u64);
     assert!(cluster.register(dead as u64) > old);
-    assert!(cluster.control(dead as u64).metadata().image().lives(dead));
-    ids.extend(cluster.ids(dead as u64));
+    assert!(cluster.control(dead as u64).metadata().image().is_alive(dead));
+    ids.extend(cluster.two_producer_ids(dead as u64));
     assert_eq!(ids.len(), 12, "{ids:?}");
 
     // A broker that requests shutdown is fenced immediately and stays fenced, even though it is
     // still running.
-    let leaves = if dead == 1 { 2 } else { 1 };
-    cluster.with(leaves, |c| async move { c.leave().await });
-    cluster.with(dead as u64, |c| async move {
-        let gone = leaves as i32;
-        c.metadata().until(|image| (!image.lives(gone)).then_some(())).await;
+    let leaving = if dead == 1 { 2 } else { 1 };
+    cluster.with_control(leaving, |c| async move { c.request_shutdown().await });
+    cluster.with_control(dead as u64, |c| async move {
+        let gone = leaving as i32;
+        c.metadata().wait_for(|image| (!image.is_alive(gone)).then_some(())).await;
         c.host.clock().sleep(Duration::from_millis(300)).await;
-        assert!(!c.metadata().image().lives(gone));
+        assert!(!c.metadata().image().is_alive(gone));
     });
 }

@@ -15,17 +15,17 @@ use crate::groups::entry::Entry;
 /// The maximum number of hosts in a cluster, and therefore of replicas of a partition.
 pub(crate) const MAX_HOSTS: usize = 64;
 /// The maximum length of a topic name, in bytes.
-pub(crate) const MAX_NAME: usize = 249;
+pub(crate) const MAX_TOPIC_NAME_LEN: usize = 249;
 
 /// The maximum partition count of `Command::Create`. This was the per-topic limit in the first
 /// version.
-pub(crate) const MAX_PLAIN: u32 = 64;
+pub(crate) const MAX_V1_PARTITIONS: u32 = 64;
 /// The maximum number of high watermarks in one command.
-pub(crate) const MAX_NOTES: usize = 1024;
+pub(crate) const MAX_WATERMARKS: usize = 1024;
 
 /// Which replicas the controller may elect as partition leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Election {
+pub(crate) enum ElectionPolicy {
     /// Only an in-sync replica.
     Clean,
     /// An out-of-sync replica too, but only if no in-sync replica is alive.
@@ -34,13 +34,13 @@ pub(crate) enum Election {
     Any,
 }
 
-impl Coded for Election {
+impl Coded for ElectionPolicy {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self as u8);
     }
 
-    fn take(from: &mut &[u8]) -> Option<Election> {
-        [Election::Clean, Election::Unclean, Election::Any]
+    fn take(from: &mut &[u8]) -> Option<ElectionPolicy> {
+        [ElectionPolicy::Clean, ElectionPolicy::Unclean, ElectionPolicy::Any]
             .get(usize::from(u8::take(from)?))
             .copied()
     }
@@ -52,11 +52,11 @@ coded! {
         /// Registers one boot of a broker. `incarnation` is chosen randomly at boot, so that
         /// duplicates can be detected. With `keeps` (an injected bug), the broker keeps leading its
         /// partitions in their old leader epochs. `empty` means that it found no log on its disk.
-        1 Register { broker: i32, incarnation: u128, election: Election, keeps: bool, empty: bool }
+        1 Register { broker: i32, incarnation: u128, election: ElectionPolicy, keeps: bool, empty: bool }
         /// Fences a broker.
-        2 Fence { broker: i32, epoch: i64, election: Election }
+        2 Fence { broker: i32, epoch: i64, election: ElectionPolicy }
         /// Unfences a broker.
-        3 Unfence { broker: i32, epoch: i64, election: Election }
+        3 Unfence { broker: i32, epoch: i64, election: ElectionPolicy }
         /// Creates a topic, with replicas placed on hosts 1 to `hosts`.
         4 Create { hosts: u8, partitions: u32, replication: u8, name: Arc<str> }
         /// Changes a partition's ISR at its leader's request. The epochs are the leader's view.
@@ -107,30 +107,32 @@ coded! {
 }
 
 /// Whether `id` is a valid host id.
-pub(super) fn is_host(id: i32) -> bool {
+pub(super) fn is_valid_host_id(id: i32) -> bool {
     (1..=MAX_HOSTS as i32).contains(&id)
 }
 
 impl Command {
     /// Whether this version recognises the command, including the kind of a group entry.
     pub(crate) fn is_known(&self) -> bool {
-        !matches!(self, Command::Group { kind } if !Entry::knows(*kind))
+        !matches!(self, Command::Group { kind } if !Entry::is_known_kind(*kind))
     }
 
     /// Whether the command's arguments are valid and within the size limits.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         match self {
             Command::Register { broker, .. }
             | Command::Fence { broker, .. }
             | Command::Unfence { broker, .. }
-            | Command::Ids { broker, .. } => is_host(*broker),
+            | Command::Ids { broker, .. } => is_valid_host_id(*broker),
             Command::Create { name, .. } | Command::CreateWith { name, .. } => {
-                name.len() <= MAX_NAME
+                name.len() <= MAX_TOPIC_NAME_LEN
             }
             Command::Alter { broker, isr, .. } => {
-                is_host(*broker) && isr.len() <= MAX_HOSTS && isr.iter().all(|id| is_host(*id))
+                is_valid_host_id(*broker)
+                    && isr.len() <= MAX_HOSTS
+                    && isr.iter().all(|id| is_valid_host_id(*id))
             }
-            Command::Watermarks { ends } => ends.len() <= MAX_NOTES,
+            Command::Watermarks { ends } => ends.len() <= MAX_WATERMARKS,
             Command::Group { .. } => true,
             Command::Configure { changes, .. } => changes.len() <= settings::MAX_CHANGES,
             Command::Delete { .. } | Command::Extend { .. } | Command::Distrust { .. } => true,
@@ -146,13 +148,13 @@ mod tests {
 
     fn retention() -> Settings {
         let mut settings = Settings::default();
-        settings.change(&[(4, true, u64::MAX)]);
+        settings.apply(&[(4, true, u64::MAX)]);
         settings
     }
 
     /// One command of each kind, with the encoding that released versions wrote.
     fn commands() -> Vec<(Command, Vec<u8>)> {
-        let election = Election::Unclean;
+        let election = ElectionPolicy::Unclean;
         let epoch = 1 << 40;
         let isr = vec![64, 2];
         let keeps = false;
@@ -246,7 +248,7 @@ mod tests {
     #[test]
     fn command_and_result_encodings_are_stable() {
         for (command, bytes) in commands() {
-            assert!(command.is_sound());
+            assert!(command.is_valid());
             assert_eq!(command.encode(), bytes, "{command:?}");
             assert_eq!(Command::decode(&bytes), Some(command));
         }
@@ -282,15 +284,15 @@ mod tests {
 
     #[test]
     fn invalid_commands_decode_but_fail_validation() {
-        let name = "x".repeat(MAX_NAME + 1).into();
+        let name = "x".repeat(MAX_TOPIC_NAME_LEN + 1).into();
         let long = Command::Create { hosts: 3, partitions: 1, replication: 1, name };
-        let many = Command::Watermarks { ends: vec![(1, 1, 1); MAX_NOTES + 1] };
-        let stranger = Command::Fence { broker: 65, epoch: 1, election: Election::Clean };
+        let many = Command::Watermarks { ends: vec![(1, 1, 1); MAX_WATERMARKS + 1] };
+        let bad_broker = Command::Fence { broker: 65, epoch: 1, election: ElectionPolicy::Clean };
         let changes = vec![(1, false, 0); settings::MAX_CHANGES + 1];
-        let varied = Command::Configure { topic: 1, changes };
-        for wrong in [long, many, stranger, varied] {
-            assert!(!wrong.is_sound());
-            assert_eq!(Command::decode(&wrong.encode()), Some(wrong));
+        let too_many_changes = Command::Configure { topic: 1, changes };
+        for invalid in [long, many, bad_broker, too_many_changes] {
+            assert!(!invalid.is_valid());
+            assert_eq!(Command::decode(&invalid.encode()), Some(invalid));
         }
     }
 }

@@ -26,45 +26,49 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
-use super::broker_settings::{self, Kind};
+use super::broker_settings::{self, ConfigType};
 use super::command::{Answer, Command};
 use super::image::Image;
-use super::peers::{Ask, Told};
-use super::serve::code;
-use super::settings::{self, FIXED, KNOWN, MAX_CHANGES, Settings, Wish};
+use super::peers::{ControllerRequest, ControllerResponse};
+use super::serve::error_code;
+use super::settings::{self, ConfigOp, FIXED_SETTINGS, KNOWN, MAX_CHANGES, Settings};
 
 /// Kafka's resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// Kafka's config sources: a topic override, the broker's configuration, or the default.
-const OF_TOPIC: i8 = 1;
-const OF_BROKER: i8 = 4;
-const USUAL: i8 = 5;
+const SOURCE_TOPIC: i8 = 1;
+const SOURCE_BROKER: i8 = 4;
+const SOURCE_DEFAULT: i8 = 5;
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const RESET: i8 = 1;
-const JOIN: i8 = 2;
-const LEAVE: i8 = 3;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 /// The tagged field that marks a request as forwarded, so that it is not forwarded again.
 const FORWARDED_TAG: i32 = 1000;
 /// The maximum time that a response waits for this broker to apply the change.
-const SEEN: Duration = Duration::from_secs(1);
+const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A Kafka error and its message.
-type No = (ResponseError, String);
+type ConfigError = (ResponseError, String);
 
-fn no(error: ResponseError, why: impl Into<String>) -> No {
+fn config_error(error: ResponseError, why: impl Into<String>) -> ConfigError {
     (error, why.into())
 }
 
-fn unknown(name: &str) -> No {
-    no(ResponseError::UnknownTopicOrPartition, format!("topic `{name}` does not exist"))
+fn unknown_topic(name: &str) -> ConfigError {
+    config_error(ResponseError::UnknownTopicOrPartition, format!("topic `{name}` does not exist"))
 }
 
 /// Builds a config entry from `sources`, ordered by precedence. The first gives the value, and all
 /// are listed as synonyms.
-fn entry(name: &'static str, kind: Kind, from: Vec<(i8, &'static str, String)>) -> Entry {
-    let synonyms = from.into_iter().map(|(source, name, value)| {
+fn entry(
+    name: &'static str,
+    config_type: ConfigType,
+    sources: Vec<(i8, &'static str, String)>,
+) -> Entry {
+    let synonyms = sources.into_iter().map(|(source, name, value)| {
         DescribeConfigsSynonym::default()
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_string(value)))
@@ -76,7 +80,7 @@ fn entry(name: &'static str, kind: Kind, from: Vec<(i8, &'static str, String)>) 
         .with_name(StrBytes::from_static_str(name))
         .with_value(first.value)
         .with_config_source(first.source)
-        .with_config_type(kind as i8)
+        .with_config_type(config_type as i8)
         .with_synonyms(synonyms)
 }
 
@@ -86,44 +90,45 @@ impl Control {
         &self,
         request: DescribeConfigsRequest,
     ) -> DescribeConfigsResponse {
-        let synonyms = request.include_synonyms;
-        let documented = request.include_documentation;
-        let one = |of: DescribeConfigsResource| {
+        let include_synonyms = request.include_synonyms;
+        let include_docs = request.include_documentation;
+        let describe_resource = |resource: DescribeConfigsResource| {
             let out = DescribeConfigsResult::default()
-                .with_resource_type(of.resource_type)
-                .with_resource_name(of.resource_name.clone());
-            let mut entries = match self.entries(of.resource_type, &of.resource_name) {
-                Ok(entries) => entries,
-                Err((error, why)) => {
-                    let why = Some(StrBytes::from_string(why));
-                    return out.with_error_code(error.code()).with_error_message(why);
-                }
-            };
-            if let Some(wanted) = of.configuration_keys.filter(|wanted| !wanted.is_empty()) {
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone());
+            let mut entries =
+                match self.config_entries(resource.resource_type, &resource.resource_name) {
+                    Ok(entries) => entries,
+                    Err((error, why)) => {
+                        let why = Some(StrBytes::from_string(why));
+                        return out.with_error_code(error.code()).with_error_message(why);
+                    }
+                };
+            if let Some(wanted) = resource.configuration_keys.filter(|wanted| !wanted.is_empty()) {
                 entries.retain(|entry| wanted.contains(&entry.name));
             }
             for entry in &mut entries {
-                if !synonyms {
+                if !include_synonyms {
                     entry.synonyms.clear();
                 }
-                entry.documentation = entry.documentation.take().filter(|_| documented);
+                entry.documentation = entry.documentation.take().filter(|_| include_docs);
             }
             out.with_configs(entries)
         };
-        let results = request.resources.into_iter().map(one).collect();
+        let results = request.resources.into_iter().map(describe_resource).collect();
         DescribeConfigsResponse::default().with_results(results)
     }
 
-    fn entries(&self, kind: i8, name: &str) -> Result<Vec<Entry>, No> {
-        match kind {
+    fn config_entries(&self, resource_type: i8, name: &str) -> Result<Vec<Entry>, ConfigError> {
+        match resource_type {
             TOPIC => {
                 let topic = self.metadata.with(|image| image.topics.get(name).cloned());
-                Ok(self.topic_entries(&topic.ok_or_else(|| unknown(name))?.settings))
+                Ok(self.topic_entries(&topic.ok_or_else(|| unknown_topic(name))?.settings))
             }
             // An empty name selects the cluster-wide dynamic settings, and there are none.
             BROKER if name.is_empty() => Ok(Vec::new()),
             BROKER if name == self.me.to_string() => Ok(self.broker_entries()),
-            BROKER => Err(no(
+            BROKER => Err(config_error(
                 ResponseError::InvalidRequest,
                 format!(
                     "this is broker {}, which describes only its own settings; send the request \
@@ -131,7 +136,7 @@ impl Control {
                     self.me
                 ),
             )),
-            _ => Err(no(
+            _ => Err(config_error(
                 ResponseError::InvalidRequest,
                 "unsupported resource type; only topics and brokers have settings",
             )),
@@ -139,73 +144,86 @@ impl Control {
     }
 
     fn topic_entries(&self, settings: &Settings) -> Vec<Entry> {
-        let usual = crate::Own::default();
-        let known = KNOWN.iter().map(|known| {
-            let set = (known.usual)(&self.own);
-            let default = (known.usual)(&usual);
-            let mut from = Vec::new();
-            from.extend(known.of(settings).map(|value| (OF_TOPIC, known.name, value.to_string())));
-            from.extend((set != default).then(|| (OF_BROKER, known.of_broker, set.to_string())));
-            from.push((USUAL, known.of_broker, default.to_string()));
-            let about = Some(StrBytes::from_static_str(known.about));
-            entry(known.name, Kind::up_to(known.most), from).with_documentation(about)
+        let default_config = crate::Own::default();
+        let spec = KNOWN.iter().map(|spec| {
+            let configured = (spec.broker_value)(&self.config);
+            let default = (spec.broker_value)(&default_config);
+            let mut sources = Vec::new();
+            sources.extend(
+                spec.override_in(settings)
+                    .map(|value| (SOURCE_TOPIC, spec.name, value.to_string())),
+            );
+            sources.extend(
+                (configured != default)
+                    .then(|| (SOURCE_BROKER, spec.broker_name, configured.to_string())),
+            );
+            sources.push((SOURCE_DEFAULT, spec.broker_name, default.to_string()));
+            let doc = Some(StrBytes::from_static_str(spec.doc));
+            entry(spec.name, ConfigType::for_max(spec.max), sources).with_documentation(doc)
         });
-        let fixed = FIXED.iter().map(|fixed| {
-            let kind = if fixed.list { Kind::List } else { Kind::Text };
-            let from = vec![(USUAL, fixed.name, (fixed.value)(&self.own).to_string())];
-            let about = Some(StrBytes::from_static_str(fixed.about));
-            entry(fixed.name, kind, from).with_read_only(true).with_documentation(about)
+        let fixed = FIXED_SETTINGS.iter().map(|fixed| {
+            let config_type = if fixed.is_list { ConfigType::List } else { ConfigType::String };
+            let sources =
+                vec![(SOURCE_DEFAULT, fixed.name, (fixed.value)(&self.config).to_string())];
+            let doc = Some(StrBytes::from_static_str(fixed.doc));
+            entry(fixed.name, config_type, sources).with_read_only(true).with_documentation(doc)
         });
-        let mut entries: Vec<Entry> = known.chain(fixed).collect();
+        let mut entries: Vec<Entry> = spec.chain(fixed).collect();
         entries.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
         entries
     }
 
     fn broker_entries(&self) -> Vec<Entry> {
-        let told = broker_settings::all(&self.own).into_iter().map(|told| {
-            let mut from = vec![(USUAL, told.name, told.usual.clone())];
-            if told.value != told.usual {
-                from.insert(0, (OF_BROKER, told.name, told.value));
+        let setting = broker_settings::all(&self.config).into_iter().map(|setting| {
+            let mut sources = vec![(SOURCE_DEFAULT, setting.name, setting.default.clone())];
+            if setting.value != setting.default {
+                sources.insert(0, (SOURCE_BROKER, setting.name, setting.value));
             }
-            let about = Some(StrBytes::from_static_str(told.about));
-            entry(told.name, told.kind, from).with_documentation(about)
+            let doc = Some(StrBytes::from_static_str(setting.doc));
+            entry(setting.name, setting.config_type, sources).with_documentation(doc)
         });
-        let id = entry("broker.id", Kind::Int, vec![(OF_BROKER, "broker.id", self.me.to_string())]);
-        std::iter::once(id).chain(told).map(|entry| entry.with_read_only(true)).collect()
+        let id = entry(
+            "broker.id",
+            ConfigType::Int,
+            vec![(SOURCE_BROKER, "broker.id", self.me.to_string())],
+        );
+        std::iter::once(id).chain(setting).map(|entry| entry.with_read_only(true)).collect()
     }
 
     /// Handles AlterConfigs. Settings that the request omits are reset.
     pub(crate) async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
-        let resources = request.resources.into_iter().map(|of| {
-            let wish = |name: StrBytes, operation: i8, value: Option<StrBytes>| {
+        let resources = request.resources.into_iter().map(|resource| {
+            let config_op = |name: StrBytes, operation: i8, value: Option<StrBytes>| {
                 AlterableConfig::default()
                     .with_name(name)
                     .with_config_operation(operation)
                     .with_value(value)
             };
-            let unnamed = |name: &&str| !of.configs.iter().any(|config| *config.name == **name);
-            let others = KNOWN.iter().map(|known| known.name).filter(unnamed);
-            let mut configs: Vec<_> =
-                others.map(|name| wish(StrBytes::from_static_str(name), RESET, None)).collect();
-            configs.extend(of.configs.iter().map(|config| {
+            let is_omitted =
+                |name: &&str| !resource.configs.iter().any(|config| *config.name == **name);
+            let others = KNOWN.iter().map(|spec| spec.name).filter(is_omitted);
+            let mut configs: Vec<_> = others
+                .map(|name| config_op(StrBytes::from_static_str(name), RESET, None))
+                .collect();
+            configs.extend(resource.configs.iter().map(|config| {
                 let operation = if config.value.is_some() { SET } else { RESET };
-                wish(config.name.clone(), operation, config.value.clone())
+                config_op(config.name.clone(), operation, config.value.clone())
             }));
             AlterConfigsResource::default()
-                .with_resource_type(of.resource_type)
-                .with_resource_name(of.resource_name)
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name)
                 .with_configs(configs)
         });
         let changes = IncrementalAlterConfigsRequest::default()
             .with_resources(resources.collect())
             .with_validate_only(request.validate_only);
-        let told = self.incremental_alter_configs(changes).await;
-        let responses = told.responses.into_iter().map(|told| {
+        let response = self.incremental_alter_configs(changes).await;
+        let responses = response.responses.into_iter().map(|response| {
             Replaced::default()
-                .with_error_code(told.error_code)
-                .with_error_message(told.error_message)
-                .with_resource_type(told.resource_type)
-                .with_resource_name(told.resource_name)
+                .with_error_code(response.error_code)
+                .with_error_message(response.error_message)
+                .with_resource_type(response.resource_type)
+                .with_resource_name(response.resource_name)
         });
         AlterConfigsResponse::default().with_responses(responses.collect())
     }
@@ -219,32 +237,35 @@ impl Control {
             return self.serve_configure(request).await;
         }
         let clock = self.host.clock();
-        let until = clock.now() + self.own.session_timeout;
+        let deadline = clock.now() + self.config.session_timeout;
         let forwarded = request.clone().with_unknown_tagged_field(FORWARDED_TAG, Bytes::new());
-        let told = self.forward(Ask::Configure(forwarded), until).await;
-        let Some((Told::Configured(told), _)) = told else {
+        let response = self.forward(ControllerRequest::AlterConfigs(forwarded), deadline).await;
+        let Some((ControllerResponse::AlterConfigs(response), _)) = response else {
             let why = "no response from the controller in time; the settings may still be changed";
-            let timed_out = |of: AlterConfigsResource| {
-                result(&of, Err(no(ResponseError::RequestTimedOut, why)))
+            let timed_out = |resource: AlterConfigsResource| {
+                result(&resource, Err(config_error(ResponseError::RequestTimedOut, why)))
             };
             let responses = request.resources.into_iter().map(timed_out).collect();
             return IncrementalAlterConfigsResponse::default().with_responses(responses);
         };
         if !request.validate_only {
             // Wait for the change, so that the next request to this broker sees it.
-            let done = told.responses.iter().zip(&request.resources);
-            let done = done.filter(|(told, _)| told.error_code == 0).map(|(_, of)| of);
-            let changed: Vec<_> =
-                done.filter_map(|of| Some((of, self.changes(of).ok()?))).collect();
-            let seen = |image: &Image| {
-                changed.iter().all(|(of, changes)| {
-                    let topic = image.topics.get(&*of.resource_name);
-                    topic.is_none_or(|topic| topic.settings.has(changes))
+            let done = response.responses.iter().zip(&request.resources);
+            let done =
+                done.filter(|(response, _)| response.error_code == 0).map(|(_, resource)| resource);
+            let changed: Vec<_> = done
+                .filter_map(|resource| Some((resource, self.parse_changes(resource).ok()?)))
+                .collect();
+            let is_applied = |image: &Image| {
+                changed.iter().all(|(resource, changes)| {
+                    let topic = image.topics.get(&*resource.resource_name);
+                    topic.is_none_or(|topic| topic.settings.already_reflects(changes))
                 })
             };
-            self.see(until.min(clock.now() + SEEN), seen).await;
+            self.wait_for_metadata(deadline.min(clock.now() + LOCAL_APPLY_TIMEOUT), is_applied)
+                .await;
         }
-        told
+        response
     }
 
     /// Changes topic settings, if this broker is the controller.
@@ -253,81 +274,90 @@ impl Control {
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         let mut out = IncrementalAlterConfigsResponse::default();
-        for of in request.resources {
-            let told = self.configure_one(&of, request.validate_only).await;
-            out.responses.push(result(&of, told));
+        for resource in request.resources {
+            let outcome = self.configure_one(&resource, request.validate_only).await;
+            out.responses.push(result(&resource, outcome));
         }
         out
     }
 
     async fn configure_one(
         &self,
-        of: &AlterConfigsResource,
+        resource: &AlterConfigsResource,
         validate_only: bool,
-    ) -> Result<(), No> {
-        if !self.leads() {
-            return Err(no(ResponseError::NotController, "this broker is not the controller"));
+    ) -> Result<(), ConfigError> {
+        if !self.is_controller() {
+            return Err(config_error(
+                ResponseError::NotController,
+                "this broker is not the controller",
+            ));
         }
-        let changes = self.changes(of)?;
-        let name = &*of.resource_name;
+        let changes = self.parse_changes(resource)?;
+        let name = &*resource.resource_name;
         let topic = self.metadata.with(|image| image.topics.get(name).map(|topic| topic.id));
-        let topic = topic.ok_or_else(|| unknown(name))?;
+        let topic = topic.ok_or_else(|| unknown_topic(name))?;
         if validate_only || changes.is_empty() {
             return Ok(());
         }
         match self.propose(&Command::Configure { topic, changes }).await {
             Answer::Done { .. } => Ok(()),
             other => {
-                let error = ResponseError::try_from_code(code(&other));
+                let error = ResponseError::try_from_code(error_code(&other));
                 let error = error.unwrap_or(ResponseError::UnknownServerError);
-                Err(no(error, error.to_string()))
+                Err(config_error(error, error.to_string()))
             }
         }
     }
 
     /// Parses and validates the changes requested for one resource.
-    fn changes(&self, of: &AlterConfigsResource) -> Result<Vec<settings::Change>, No> {
-        if of.resource_type != TOPIC {
-            let why = match of.resource_type {
+    fn parse_changes(
+        &self,
+        resource: &AlterConfigsResource,
+    ) -> Result<Vec<settings::Change>, ConfigError> {
+        if resource.resource_type != TOPIC {
+            let why = match resource.resource_type {
                 BROKER => {
                     "broker settings cannot be changed at runtime; edit the broker's \
                      configuration and restart it"
                 }
                 _ => "unsupported resource type; only topics and brokers have settings",
             };
-            return Err(no(ResponseError::InvalidRequest, why));
+            return Err(config_error(ResponseError::InvalidRequest, why));
         }
         let mut changes = Vec::new();
-        let mut named = BTreeSet::new();
-        for config in &of.configs {
+        let mut seen_names = BTreeSet::new();
+        for config in &resource.configs {
             let name = &*config.name;
-            if !named.insert(name) || named.len() > MAX_CHANGES {
+            if !seen_names.insert(name) || seen_names.len() > MAX_CHANGES {
                 let why = format!("{name} appears twice, or the request has too many settings");
-                return Err(no(ResponseError::InvalidRequest, why));
+                return Err(config_error(ResponseError::InvalidRequest, why));
             }
             let value = config.value.as_deref();
-            let wish = match (config.config_operation, value) {
-                (SET, Some(value)) => Wish::Set(value),
-                (JOIN, Some(value)) => Wish::Join(value),
-                (LEAVE, Some(value)) => Wish::Leave(value),
-                (RESET, _) => Wish::Reset,
+            let op = match (config.config_operation, value) {
+                (SET, Some(value)) => ConfigOp::Set(value),
+                (APPEND, Some(value)) => ConfigOp::Append(value),
+                (SUBTRACT, Some(value)) => ConfigOp::Subtract(value),
+                (RESET, _) => ConfigOp::Reset,
                 _ => {
                     let why = format!("the change to {name} has an unknown operation or no value");
-                    return Err(no(ResponseError::InvalidRequest, why));
+                    return Err(config_error(ResponseError::InvalidRequest, why));
                 }
             };
-            let change = settings::change(name, wish, &self.own);
-            changes.extend(change.map_err(|why| no(ResponseError::InvalidConfig, why))?);
+            let change = settings::parse_change(name, op, &self.config);
+            changes.extend(change.map_err(|why| config_error(ResponseError::InvalidConfig, why))?);
         }
         Ok(changes)
     }
 }
 
-fn result(of: &AlterConfigsResource, told: Result<(), No>) -> AlterConfigsResourceResponse {
+fn result(
+    resource: &AlterConfigsResource,
+    outcome: Result<(), ConfigError>,
+) -> AlterConfigsResourceResponse {
     let out = AlterConfigsResourceResponse::default()
-        .with_resource_type(of.resource_type)
-        .with_resource_name(of.resource_name.clone());
-    match told {
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name.clone());
+    match outcome {
         Ok(()) => out,
         Err((error, why)) => {
             out.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(why)))

@@ -12,9 +12,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
 use super::command::{Answer, Command};
-use super::image::{Image, refused};
-use super::peers::{Ask, Told};
-use super::serve::code;
+use super::image::{Image, rejected};
+use super::peers::{ControllerRequest, ControllerResponse};
+use super::serve::error_code;
 
 /// The tagged field of a forwarded request that holds the topic ids, big-endian. An id is 0 if the
 /// forwarding broker does not know the topic.
@@ -24,35 +24,37 @@ impl Control {
     /// Handles DeleteTopics. A request without a positive timeout is not forwarded to the
     /// controller.
     pub(crate) async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-        let Some(until) = self.until(request.timeout_ms) else {
+        let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
             return self.serve_delete(request).await;
         };
         let names = request.topic_names.clone();
         let id = |image: &Image, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
-        let before: Vec<Option<u64>> =
+        let topic_ids: Vec<Option<u64>> =
             self.metadata.with(|image| names.iter().map(|name| id(image, name)).collect());
         // Pin the ids, so that a retry cannot delete a newer topic with the same name.
-        let ids = before.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
+        let ids = topic_ids.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
         let request = request.with_unknown_tagged_field(IDS_TAG, ids);
-        let forwarded = Ask::Delete(request.with_timeout_ms(0));
-        let Some((Told::Deleted(mut told), again)) = self.forward(forwarded, until).await else {
+        let forwarded = ControllerRequest::DeleteTopics(request.with_timeout_ms(0));
+        let Some((ControllerResponse::DeleteTopics(mut response), retried)) =
+            self.forward(forwarded, deadline).await
+        else {
             let timed_out = ResponseError::RequestTimedOut.code();
             let all = names.into_iter().map(|name| result(name, timed_out));
             return DeleteTopicsResponse::default().with_responses(all.collect());
         };
-        let mut gone = Vec::new();
-        for (result, id) in told.responses.iter_mut().zip(before) {
+        let mut deleted = Vec::new();
+        for (result, id) in response.responses.iter_mut().zip(topic_ids) {
             let unknown = result.error_code == ResponseError::UnknownTopicOrPartition.code();
-            if again && unknown && id.is_some() {
+            if retried && unknown && id.is_some() {
                 // An earlier attempt deleted the topic, but its response was lost.
                 (result.error_code, result.error_message) = (0, None);
             }
-            gone.extend(id.filter(|_| result.error_code == 0));
+            deleted.extend(id.filter(|_| result.error_code == 0));
         }
         // Wait for the deletion, so that the next request to this broker does not see the topics.
-        let seen = |image: &Image| gone.iter().all(|id| image.name(*id).is_none());
-        self.see(until, seen).await;
-        told
+        let is_applied = |image: &Image| deleted.iter().all(|id| image.topic_name(*id).is_none());
+        self.wait_for_metadata(deadline, is_applied).await;
+        response
     }
 
     /// Deletes topics, if this broker is the controller.
@@ -63,14 +65,14 @@ impl Control {
             ids.map(|ids| ids.as_chunks::<8>().0.iter().map(|id| u64::from_be_bytes(*id)));
         for name in request.topic_names {
             let topic = self.metadata.with(|image| image.topics.get(&**name).map(|t| t.id));
-            let meant = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
-            let topic = topic.filter(|id| meant.is_none_or(|meant| meant == *id));
-            let answer = match topic {
-                _ if !self.leads() => refused(ResponseError::NotController),
+            let expected_id = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
+            let topic = topic.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
+            let outcome = match topic {
+                _ if !self.is_controller() => rejected(ResponseError::NotController),
                 Some(topic) => self.propose(&Command::Delete { topic }).await,
-                None => refused(ResponseError::UnknownTopicOrPartition),
+                None => rejected(ResponseError::UnknownTopicOrPartition),
             };
-            let code = if let Answer::Done { .. } = answer { 0 } else { code(&answer) };
+            let code = if let Answer::Done { .. } = outcome { 0 } else { error_code(&outcome) };
             out.responses.push(result(name, code));
         }
         out

@@ -20,54 +20,54 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::command::{MAX_HOSTS, MAX_PLAIN, is_host};
+use super::command::{MAX_HOSTS, MAX_V1_PARTITIONS, is_valid_host_id};
 use super::image::{Broker, Image, PartitionState, Topic};
 use super::settings::Settings;
-use super::topics::{MAX_PARTITIONS, MAX_PER_TOPIC, is_name};
+use super::topics::{MAX_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
 use crate::coding::Coded;
-use crate::groups::ledger::Ledger;
+use crate::groups::store::GroupStore;
 
 /// Format 1 is the first version's format. Format 2 can represent every image.
-const PLAIN: u8 = 1;
-const WHOLE: u8 = 2;
+const FORMAT_V1: u8 = 1;
+const FORMAT_V2: u8 = 2;
 
 /// Returns the oldest format that can represent the image.
-fn format_of(image: &Image, has_groups: bool) -> u8 {
-    let plain = |topic: &Arc<Topic>| {
+fn required_format(image: &Image, has_groups: bool) -> u8 {
+    let fits_v1 = |topic: &Arc<Topic>| {
         let Topic { first_epoch, settings, partitions, .. } = &**topic;
-        *first_epoch == 0 && settings.is_empty() && partitions.len() <= MAX_PLAIN as usize
+        *first_epoch == 0 && settings.is_empty() && partitions.len() <= MAX_V1_PARTITIONS as usize
     };
     match !has_groups
-        && image.needs == 0
+        && image.strict_min_isr == 0
         && image.first_epoch == 0
-        && image.topics.values().all(plain)
+        && image.topics.values().all(fits_v1)
     {
-        true => PLAIN,
-        false => WHOLE,
+        true => FORMAT_V1,
+        false => FORMAT_V2,
     }
 }
 
 /// Encodes the consumer groups, or returns `None` if there are none.
-pub(crate) fn groups(ledger: &Ledger) -> Option<Vec<u8>> {
-    ledger.all().next().map(|_| ledger.encode())
+pub(crate) fn encode_groups(store: &GroupStore) -> Option<Vec<u8>> {
+    store.all().next().map(|_| store.encode())
 }
 
 /// Encodes the image, followed by the already encoded consumer groups.
 pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
     let mut out = Vec::with_capacity(size(image) as usize);
-    let format = format_of(image, groups.is_some());
+    let format = required_format(image, groups.is_some());
     (format, image.applied, image.next_producer).put(&mut out);
-    if format == WHOLE {
-        (image.first_epoch, image.needs).put(&mut out);
+    if format == FORMAT_V2 {
+        (image.first_epoch, image.strict_min_isr).put(&mut out);
     }
     (image.brokers.len() as u32).put(&mut out);
     for (id, b) in &image.brokers {
-        (*id, b.epoch, b.fenced, b.incarnation, b.since).put(&mut out);
+        (*id, b.epoch, b.fenced, b.incarnation, b.changed_at).put(&mut out);
     }
     (image.topics.len() as u32).put(&mut out);
     for (name, topic) in &image.topics {
         (topic.id, name.len() as u8, name.clone()).put(&mut out);
-        if format == WHOLE {
+        if format == FORMAT_V2 {
             topic.first_epoch.put(&mut out);
             topic.settings.put(&mut out);
         }
@@ -81,14 +81,14 @@ pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
                 out.push(hosts.len() as u8);
                 hosts.put(&mut out);
             }
-            if format == WHOLE {
+            if format == FORMAT_V2 {
                 out.push(state.eligible.len() as u8);
                 state.eligible.put(&mut out);
             }
         }
     }
-    if format == WHOLE {
-        out.extend(groups.unwrap_or_else(|| Ledger::default().encode()));
+    if format == FORMAT_V2 {
+        out.extend(groups.unwrap_or_else(|| GroupStore::default().encode()));
     }
     out.into()
 }
@@ -97,74 +97,74 @@ pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
 pub(crate) fn size(image: &Image) -> u64 {
     let brokers = image.brokers.len() as u64;
     let topics = image.topics.len() as u64;
-    25 + brokers * 37 + topics * 40 + u64::from(image.partitions()) * 50
+    25 + brokers * 37 + topics * 40 + u64::from(image.partition_count()) * 50
 }
 
 /// Decodes the image and the consumer groups. Returns `None` if the bytes are invalid or in an
 /// unknown format.
-pub(crate) fn decode(bytes: &[u8]) -> Option<(Image, Ledger)> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<(Image, GroupStore)> {
     let from = &mut &*bytes;
     let mut image = Image::default();
-    let format = u8::take(from).filter(|format| [PLAIN, WHOLE].contains(format))?;
+    let format = u8::take(from).filter(|format| [FORMAT_V1, FORMAT_V2].contains(format))?;
     (image.applied, image.next_producer) = (u64::take(from)?, i64::take(from)?);
-    if format == WHOLE {
-        (image.first_epoch, image.needs) = Coded::take(from)?;
+    if format == FORMAT_V2 {
+        (image.first_epoch, image.strict_min_isr) = Coded::take(from)?;
     }
     let brokers = u32::take(from)?;
     let mut last = 0;
     for _ in 0..brokers {
-        let (id, epoch, fenced, incarnation, since) = Coded::take(from)?;
-        if id <= last || !is_host(id) {
+        let (id, epoch, fenced, incarnation, changed_at) = Coded::take(from)?;
+        if id <= last || !is_valid_host_id(id) {
             return None;
         }
-        image.set_broker(id, Broker { epoch, fenced, incarnation, since });
+        image.set_broker(id, Broker { epoch, fenced, incarnation, changed_at });
         last = id;
     }
     for _ in 0..u32::take(from)? {
-        let (name, topic) = one_topic(from, format)?;
+        let (name, topic) = decode_topic(from, format)?;
         let in_order = image.topics.last_key_value().is_none_or(|(last, _)| **last < *name);
-        if !in_order || image.name(topic.id).is_some() {
+        if !in_order || image.topic_name(topic.id).is_some() {
             return None;
         }
         image.add_topic(name, topic);
-        if image.partitions() > MAX_PARTITIONS {
+        if image.partition_count() > MAX_PARTITIONS {
             return None;
         }
     }
     let groups = match format {
-        PLAIN => Ledger::default(),
-        _ => Ledger::take(from)?,
+        FORMAT_V1 => GroupStore::default(),
+        _ => GroupStore::take(from)?,
     };
-    let fits = format == format_of(&image, groups.all().next().is_some());
-    (from.is_empty() && fits).then_some((image, groups))
+    let format_matches = format == required_format(&image, groups.all().next().is_some());
+    (from.is_empty() && format_matches).then_some((image, groups))
 }
 
-fn one_topic(from: &mut &[u8], format: u8) -> Option<(Arc<str>, Topic)> {
+fn decode_topic(from: &mut &[u8], format: u8) -> Option<(Arc<str>, Topic)> {
     let id = u64::take(from)?;
     let length = u8::take(from)?;
     let name = std::str::from_utf8(from.split_off(..usize::from(length))?).ok()?;
     let (first_epoch, settings) = match format {
-        PLAIN => Default::default(),
+        FORMAT_V1 => Default::default(),
         _ => (i32::take(from)?, Settings::take(from)?),
     };
     let count = u32::take(from)?;
-    if !is_name(name) || !(1..=MAX_PER_TOPIC).contains(&count) {
+    if !is_valid_topic_name(name) || !(1..=MAX_TOPIC_PARTITIONS).contains(&count) {
         return None;
     }
-    let partitions = (0..count).map(|_| one_partition(from, format).map(Arc::new));
+    let partitions = (0..count).map(|_| decode_partition(from, format).map(Arc::new));
     let partitions = partitions.collect::<Option<Vec<_>>>()?;
     Some((name.into(), Topic { id, first_epoch, settings, partitions }))
 }
 
-fn one_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
+fn decode_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
     let leader = u32::take(from)? as i32;
     let (leader_epoch, partition_epoch, unclean, watermark) = Coded::take(from)?;
-    let replicas = hosts(from, 1)?;
-    let isr = hosts(from, 1)?;
-    let eligible = if format == PLAIN { Vec::new() } else { hosts(from, 0)? };
-    let leads = leader == -1 || isr.contains(&leader);
-    let known = isr.iter().chain(&eligible).all(|replica| replicas.contains(replica));
-    (leads && known).then_some(PartitionState {
+    let replicas = decode_hosts(from, 1)?;
+    let isr = decode_hosts(from, 1)?;
+    let eligible = if format == FORMAT_V1 { Vec::new() } else { decode_hosts(from, 0)? };
+    let leader_valid = leader == -1 || isr.contains(&leader);
+    let all_are_replicas = isr.iter().chain(&eligible).all(|replica| replicas.contains(replica));
+    (leader_valid && all_are_replicas).then_some(PartitionState {
         replicas,
         isr,
         eligible,
@@ -177,14 +177,14 @@ fn one_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
 }
 
 /// Decodes a list of at least `min` distinct host ids.
-fn hosts(from: &mut &[u8], least: usize) -> Option<Vec<i32>> {
+fn decode_hosts(from: &mut &[u8], min: usize) -> Option<Vec<i32>> {
     let count = usize::from(u8::take(from)?);
-    if !(least..=MAX_HOSTS).contains(&count) {
+    if !(min..=MAX_HOSTS).contains(&count) {
         return None;
     }
     let mut hosts = Vec::with_capacity(count);
     for _ in 0..count {
-        hosts.push(i32::take(from).filter(|id| is_host(*id) && !hosts.contains(id))?);
+        hosts.push(i32::take(from).filter(|id| is_valid_host_id(*id) && !hosts.contains(id))?);
     }
     Some(hosts)
 }

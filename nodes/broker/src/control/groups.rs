@@ -12,64 +12,64 @@ use host::{Mono, Mutex};
 use kafka_protocol::ResponseError as Kafka;
 
 use super::command::{Answer, Command};
-use super::{Control, GROUP};
+use super::{Control, METADATA_GROUP};
 use crate::groups::entry::Entry;
-use crate::groups::ledger::Ledger;
+use crate::groups::store::GroupStore;
 use crate::rules::Plants;
 
 /// The maximum interval between updates of the idle time of empty groups.
-const LONGEST_STEP: Duration = Duration::from_secs(600);
+const MAX_AGE_STEP: Duration = Duration::from_secs(600);
 
 /// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
-pub(crate) struct Book(Arc<Mutex<Ledger>>);
+pub(crate) struct SharedGroupStore(Arc<Mutex<GroupStore>>);
 
-impl Book {
+impl SharedGroupStore {
     /// Calls `f` with the store locked for reading.
-    pub(crate) fn with<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
-        look(&self.0.lock())
+    pub(crate) fn with<T>(&self, f: impl FnOnce(&GroupStore) -> T) -> T {
+        f(&self.0.lock())
     }
 
     /// Calls `change` with the store locked for writing. Used only to apply the log.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
+    pub(super) fn with_mut<T>(&self, change: impl FnOnce(&mut GroupStore) -> T) -> T {
         change(&mut self.0.lock())
     }
 }
 
 /// The start of the time that the controller has not yet added to the idle time of empty groups.
 #[derive(Debug, Default)]
-pub(super) struct Age(Option<Mono>);
+pub(super) struct IdleTimer(Option<Mono>);
 
-impl Age {
+impl IdleTimer {
     /// Returns the elapsed time to record in the log, once at least `step` has passed. The timer
     /// runs only while `has_empty_groups` is true.
-    fn grows(&mut self, now: Mono, ages: bool, step: Duration) -> Option<Duration> {
-        let since = ages.then(|| *self.0.get_or_insert(now));
+    fn advance(&mut self, now: Mono, has_empty_groups: bool, step: Duration) -> Option<Duration> {
+        let since = has_empty_groups.then(|| *self.0.get_or_insert(now));
         self.0 = since;
-        let grown = now.since(since?);
-        (grown >= step).then(|| {
+        let elapsed = now.since(since?);
+        (elapsed >= step).then(|| {
             self.0 = Some(now);
-            grown
+            elapsed
         })
     }
 }
 
 impl Control {
     /// The consumer group state built from the metadata log.
-    pub(crate) fn ledger(&self) -> &Book {
-        &self.book
+    pub(crate) fn group_store(&self) -> &SharedGroupStore {
+        &self.group_store
     }
 
     /// The injected bugs that are enabled.
-    pub(crate) fn plants(&self) -> Plants {
-        self.plants
+    pub(crate) fn bugs(&self) -> Plants {
+        self.bugs
     }
 
     /// Waits until this broker has applied everything that was acknowledged anywhere before the
     /// call. Fails unless this broker is the controller.
-    pub(crate) async fn up_to_date(&self) -> Result<(), Kafka> {
-        let read = self.raft().read(GROUP);
-        match self.host.clock().within(self.patience(), read).await {
+    pub(crate) async fn read_barrier(&self) -> Result<(), Kafka> {
+        let read = self.raft().read(METADATA_GROUP);
+        match self.host.clock().within(self.request_timeout(), read).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) => Err(Kafka::NotCoordinator),
             None => Err(Kafka::CoordinatorNotAvailable),
@@ -78,10 +78,10 @@ impl Control {
 
     /// Appends a group entry to the metadata log. An error means either that the group store
     /// rejected the entry or that the outcome is unknown.
-    pub(crate) async fn log_group(&self, entry: &Entry) -> Result<(), Kafka> {
+    pub(crate) async fn append_group_entry(&self, entry: &Entry) -> Result<(), Kafka> {
         let bytes: Bytes = entry.encode().into();
         let command = Command::Group { kind: bytes[0] };
-        match self.propose_with(&command, bytes).await {
+        match self.propose_with_payload(&command, bytes).await {
             Answer::Refused { code } => Err(match Kafka::try_from_code(code) {
                 Some(Kafka::NotController) | None => Kafka::NotCoordinator,
                 Some(Kafka::RequestTimedOut) => Kafka::CoordinatorNotAvailable,
@@ -92,14 +92,16 @@ impl Control {
     }
 
     /// Adds the elapsed time to the idle time of empty groups.
-    pub(super) async fn age_groups(&self, age: &mut Age) {
-        let keeps = self.own.offsets_retention;
-        let ages = self.book.with(Ledger::ages);
-        let step = (keeps / 100).min(LONGEST_STEP);
-        if let Some(by) = age.grows(self.host.now(), ages, step) {
+    pub(super) async fn age_groups(&self, age: &mut IdleTimer) {
+        let retention = self.config.offsets_retention;
+        let has_empty_groups = self.group_store.with(GroupStore::has_empty_groups);
+        let step = (retention / 100).min(MAX_AGE_STEP);
+        if let Some(elapsed) = age.advance(self.host.now(), has_empty_groups, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
             // Errors are ignored: the next controller continues from the idle times in the log.
-            let _ = self.log_group(&Entry::Age { by_ms: ms(by), most_ms: ms(keeps) }).await;
+            let _ = self
+                .append_group_entry(&Entry::Age { by_ms: ms(elapsed), most_ms: ms(retention) })
+                .await;
         }
     }
 }
@@ -110,14 +112,16 @@ mod tests {
 
     #[test]
     fn idle_timer_runs_only_while_a_group_is_empty() {
-        let mut age = Age::default();
+        let mut age = IdleTimer::default();
         let step = Duration::from_secs(10);
         let at = |s: u64| Mono(s * 1_000_000_000);
-        let grows: Vec<Option<u64>> =
+        let steps: Vec<Option<u64>> =
             [(5, true), (14, true), (15, true), (16, false), (90, true), (99, true), (101, true)]
                 .into_iter()
-                .map(|(s, ages)| age.grows(at(s), ages, step).map(|by| by.as_secs()))
+                .map(|(s, has_empty_groups)| {
+                    age.advance(at(s), has_empty_groups, step).map(|elapsed| elapsed.as_secs())
+                })
                 .collect();
-        assert_eq!(grows, [None, None, Some(10), None, None, None, Some(11)]);
+        assert_eq!(steps, [None, None, Some(10), None, None, None, Some(11)]);
     }
 }

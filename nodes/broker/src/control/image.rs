@@ -25,9 +25,9 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::command::{Answer, Command, Election, MAX_PLAIN};
+use super::command::{Answer, Command, ElectionPolicy, MAX_V1_PARTITIONS};
 use super::settings::Settings;
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// A broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) struct Broker {
     pub(crate) incarnation: u128,
     /// The index of the log entry that last changed this registration. The broker must have applied
     /// that entry before it can be unfenced.
-    pub(crate) since: u64,
+    pub(crate) changed_at: u64,
 }
 
 /// A partition's replicas, leader and epochs.
@@ -96,10 +96,10 @@ pub(crate) struct Image {
     pub(crate) first_epoch: i32,
     /// The minimum ISR size for the high watermark to advance, if brokers are distrusted after an
     /// unclean shutdown. Otherwise 0.
-    pub(crate) needs: u8,
+    pub(crate) strict_min_isr: u8,
     names: BTreeMap<u64, Arc<str>>,
     /// The total number of partitions across all topics.
-    partitions: u32,
+    partition_count: u32,
     hash: u64,
 }
 
@@ -112,7 +112,7 @@ pub(crate) enum Change {
     Structure,
 }
 
-pub(super) fn refused(error: ResponseError) -> Answer {
+pub(super) fn rejected(error: ResponseError) -> Answer {
     Answer::Refused { code: error.code() }
 }
 
@@ -127,7 +127,7 @@ impl Broker {
     fn hash(&self, id: i32) -> u64 {
         let high = (self.incarnation >> 64) as u64;
         let low = self.incarnation as u64;
-        mix([1, id as u64, self.epoch as u64, u64::from(self.fenced), high, low, self.since])
+        mix([1, id as u64, self.epoch as u64, u64::from(self.fenced), high, low, self.changed_at])
     }
 }
 
@@ -146,28 +146,34 @@ impl PartitionState {
     }
 
     /// Picks a live replica other than `excluded` as leader, if the election policy allows one.
-    fn elect(&self, lives: impl Fn(i32) -> bool, election: Election, but: i32) -> Option<i32> {
-        let living = || self.replicas.iter().copied().filter(|r| *r != but && lives(*r));
-        let clean = living().find(|r| self.isr.contains(r));
-        let clean = clean.or_else(|| living().find(|r| self.eligible.contains(r)));
+    fn elect(
+        &self,
+        is_alive: impl Fn(i32) -> bool,
+        election: ElectionPolicy,
+        excluded: i32,
+    ) -> Option<i32> {
+        let candidates =
+            || self.replicas.iter().copied().filter(|r| *r != excluded && is_alive(*r));
+        let clean = candidates().find(|r| self.isr.contains(r));
+        let clean = clean.or_else(|| candidates().find(|r| self.eligible.contains(r)));
         match election {
-            Election::Clean => clean,
-            Election::Unclean => clean.or_else(|| living().next()),
-            Election::Any => living().min_by_key(|replica| self.isr.contains(replica)),
+            ElectionPolicy::Clean => clean,
+            ElectionPolicy::Unclean => clean.or_else(|| candidates().next()),
+            ElectionPolicy::Any => candidates().min_by_key(|replica| self.isr.contains(replica)),
         }
     }
 
     /// Makes `leader` the leader in a new leader epoch.
-    fn lead(&mut self, leader: i32) {
+    fn set_leader(&mut self, leader: i32) {
         self.leader = leader;
         self.leader_epoch += 1;
         self.partition_epoch += 1;
-        self.unclean = leader >= 0 && !self.has_all(leader);
+        self.unclean = leader >= 0 && !self.has_all_committed(leader);
         if self.unclean {
             self.eligible.clear();
             self.isr = vec![leader];
         } else if leader >= 0 && !self.isr.contains(&leader) {
-            self.in_sync(vec![leader], usize::MAX);
+            self.set_isr(vec![leader], usize::MAX);
         }
     }
 }
@@ -175,16 +181,16 @@ impl PartitionState {
 impl Topic {
     /// Returns a value that distinguishes this topic from earlier topics with the same name: its
     /// id, or 0 if there cannot have been any.
-    pub(crate) fn mark(&self) -> u64 {
+    pub(crate) fn incarnation(&self) -> u64 {
         if self.first_epoch > 0 { self.id } else { 0 }
     }
 
     fn hash(&self, name: &str) -> u64 {
-        let letters = name.bytes().map(u64::from);
-        let mut hash = mix([3, self.id].into_iter().chain(letters));
+        let name_bytes = name.bytes().map(u64::from);
+        let mut hash = mix([3, self.id].into_iter().chain(name_bytes));
         if self.first_epoch > 0 || !self.settings.is_empty() {
-            let own = [4, self.id, self.first_epoch as u64].into_iter();
-            hash = hash.wrapping_add(mix(own.chain(self.settings.numbers())));
+            let header = [4, self.id, self.first_epoch as u64].into_iter();
+            hash = hash.wrapping_add(mix(header.chain(self.settings.hash_input())));
         }
         let partitions = self.partitions.iter().enumerate();
         partitions.fold(hash, |hash, (number, p)| hash.wrapping_add(p.hash(self.id, number)))
@@ -194,9 +200,12 @@ impl Topic {
 impl Image {
     /// A hash that is equal for equal images.
     pub(crate) fn hash(&self) -> u64 {
-        let begin = u64::from(self.first_epoch.unsigned_abs()) << 40;
-        let needs = u64::from(self.needs) << 56;
-        self.hash.wrapping_add(self.next_producer as u64).wrapping_add(begin).wrapping_add(needs)
+        let first_epoch = u64::from(self.first_epoch.unsigned_abs()) << 40;
+        let min_isr = u64::from(self.strict_min_isr) << 56;
+        self.hash
+            .wrapping_add(self.next_producer as u64)
+            .wrapping_add(first_epoch)
+            .wrapping_add(min_isr)
     }
 
     /// Looks up a partition by topic name and partition index.
@@ -205,18 +214,18 @@ impl Image {
     }
 
     /// Looks up a topic's name by its id.
-    pub(crate) fn name(&self, topic: u64) -> Option<&Arc<str>> {
+    pub(crate) fn topic_name(&self, topic: u64) -> Option<&Arc<str>> {
         self.names.get(&topic)
     }
 
     /// Whether the broker is registered and not fenced.
-    pub(crate) fn lives(&self, broker: i32) -> bool {
+    pub(crate) fn is_alive(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| !broker.fenced)
     }
 
     /// The total number of partitions across all topics.
-    pub(crate) fn partitions(&self) -> u32 {
-        self.partitions
+    pub(crate) fn partition_count(&self) -> u32 {
+        self.partition_count
     }
 
     pub(super) fn set_broker(&mut self, id: i32, broker: Broker) {
@@ -229,23 +238,28 @@ impl Image {
     pub(super) fn add_topic(&mut self, name: Arc<str>, topic: impl Into<Arc<Topic>>) {
         let topic = topic.into();
         self.hash = self.hash.wrapping_add(topic.hash(&name));
-        self.partitions += topic.partitions.len() as u32;
+        self.partition_count += topic.partitions.len() as u32;
         self.names.insert(topic.id, name.clone());
         self.topics.insert(name, topic);
     }
 
     /// Removes and returns the topic with the given id.
     pub(super) fn take_topic(&mut self, topic: u64) -> Result<(Arc<str>, Arc<Topic>), Answer> {
-        let known = self.names.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
-        let unknown = || refused(ResponseError::UnknownTopicOrPartition);
-        let (name, topic) = known.ok_or_else(unknown)?;
+        let removed = self.names.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
+        let unknown = || rejected(ResponseError::UnknownTopicOrPartition);
+        let (name, topic) = removed.ok_or_else(unknown)?;
         self.hash = self.hash.wrapping_sub(topic.hash(&name));
-        self.partitions -= topic.partitions.len() as u32;
+        self.partition_count -= topic.partitions.len() as u32;
         Ok((name, topic))
     }
 
     /// Applies `change` to a partition, if it exists.
-    fn alter(&mut self, name: &str, partition: usize, change: impl FnOnce(&mut PartitionState)) {
+    fn update_partition(
+        &mut self,
+        name: &str,
+        partition: usize,
+        change: impl FnOnce(&mut PartitionState),
+    ) {
         let Some(topic) = self.topics.get_mut(name).map(Arc::make_mut) else { return };
         let id = topic.id;
         let Some(state) = topic.partitions.get_mut(partition).map(Arc::make_mut) else { return };
@@ -256,7 +270,7 @@ impl Image {
 
     /// Raises a partition's high watermark to at least `end` in this copy of the image. The hash is
     /// not updated, so it still reflects the log.
-    pub(super) fn see(&mut self, place: &Place, end: i64) {
+    pub(super) fn raise_watermark_locally(&mut self, place: &PartitionId, end: i64) {
         let topic = self.topics.get_mut(&place.topic).map(Arc::make_mut);
         let state = topic.and_then(|topic| topic.partitions.get_mut(place.partition as usize));
         if let Some(state) = state.filter(|state| state.watermark < end) {
@@ -265,20 +279,20 @@ impl Image {
     }
 
     /// Calls `decide` for every partition and stores each new state that it returns.
-    fn sweep(
+    fn update_all_partitions(
         &mut self,
         decide: impl Fn((&Image, usize), &PartitionState) -> Option<PartitionState>,
     ) {
         let mut changes = Vec::new();
         for (name, topic) in &self.topics {
-            let needed = self.needed(topic);
-            for (number, state) in topic.partitions.iter().enumerate() {
+            let min_isr = self.strict_min_isr_of(topic);
+            for (index, state) in topic.partitions.iter().enumerate() {
                 changes
-                    .extend(decide((self, needed), state).map(|new| (name.clone(), number, new)));
+                    .extend(decide((self, min_isr), state).map(|new| (name.clone(), index, new)));
             }
         }
-        for (name, number, new) in changes {
-            self.alter(&name, number, |state| *state = new);
+        for (name, index, new) in changes {
+            self.update_partition(&name, index, |state| *state = new);
         }
     }
 
@@ -286,18 +300,27 @@ impl Image {
     /// produce the same image and result.
     pub(crate) fn apply(&mut self, index: u64, command: &Command) -> (Answer, Change) {
         self.applied = index;
-        let answer = match command {
-            Command::Register { broker, incarnation, election, keeps, empty } => {
-                Ok(self.register(index, (*broker, *incarnation), *election, (*keeps, *empty)))
-            }
+        let outcome = match command {
+            Command::Register {
+                broker,
+                incarnation,
+                election,
+                keeps: keep_epoch,
+                empty: disk_empty,
+            } => Ok(self.register(
+                index,
+                (*broker, *incarnation),
+                *election,
+                (*keep_epoch, *disk_empty),
+            )),
             Command::Fence { broker, epoch, election } => {
                 self.fence(index, (*broker, *epoch), *election)
             }
             Command::Unfence { broker, epoch, election } => {
                 self.unfence(index, (*broker, *epoch), *election)
             }
-            Command::Create { partitions, .. } if *partitions > MAX_PLAIN => {
-                Err(refused(ResponseError::InvalidPartitions))
+            Command::Create { partitions, .. } if *partitions > MAX_V1_PARTITIONS => {
+                Err(rejected(ResponseError::InvalidPartitions))
             }
             Command::Create { hosts, partitions, replication, name } => {
                 let settings = Settings::default();
@@ -312,8 +335,8 @@ impl Image {
             }
             Command::Configure { topic, changes } => self.configure(*topic, changes),
             Command::Distrust { needs } => {
-                self.needs = *needs;
-                self.sweep(|_, state| {
+                self.strict_min_isr = *needs;
+                self.update_all_partitions(|_, state| {
                     let eligible = Vec::new();
                     (!state.eligible.is_empty())
                         .then(|| PartitionState { eligible, ..state.clone() })
@@ -322,22 +345,22 @@ impl Image {
             }
             Command::Alter { .. } => self.alter_isr(command),
             // Group entries are applied to the group store instead.
-            Command::Group { .. } => Err(refused(ResponseError::InvalidRequest)),
-            Command::Watermarks { ends } => return self.note(ends),
+            Command::Group { .. } => Err(rejected(ResponseError::InvalidRequest)),
+            Command::Watermarks { ends } => return self.raise_watermarks(ends),
             Command::Ids { broker, epoch, count, afresh } => {
-                let answer = self.ids((*broker, *epoch), *count, *afresh);
-                return (answer.unwrap_or_else(|refused| refused), Change::Nothing);
+                let outcome = self.allocate_producer_ids((*broker, *epoch), *count, *afresh);
+                return (outcome.unwrap_or_else(|rejection| rejection), Change::Nothing);
             }
         };
-        let answer = answer.unwrap_or_else(|refused| refused);
-        let change = match answer {
+        let outcome = outcome.unwrap_or_else(|rejection| rejection);
+        let change = match outcome {
             Answer::Refused { code } if code == ResponseError::IneligibleReplica.code() => {
                 Change::Structure
             }
             Answer::Done { changed: false } | Answer::Refused { .. } => Change::Nothing,
             _ => Change::Structure,
         };
-        (answer, change)
+        (outcome, change)
     }
 
     /// Registers one boot of a broker. If it found no log, it is removed from every ISR that has
@@ -347,32 +370,32 @@ impl Image {
         &mut self,
         index: u64,
         (id, incarnation): (i32, u128),
-        election: Election,
-        (keeps, empty): (bool, bool),
+        election: ElectionPolicy,
+        (keep_epoch, disk_empty): (bool, bool),
     ) -> Answer {
-        if let Some(known) = self.brokers.get(&id).filter(|b| b.incarnation == incarnation) {
-            return Answer::Registered { epoch: known.epoch };
+        if let Some(registered) = self.brokers.get(&id).filter(|b| b.incarnation == incarnation) {
+            return Answer::Registered { epoch: registered.epoch };
         }
         let epoch = index as i64;
-        self.set_broker(id, Broker { epoch, fenced: false, incarnation, since: index });
-        self.sweep(|(image, _), state| {
-            let led = state.leader == id;
+        self.set_broker(id, Broker { epoch, fenced: false, incarnation, changed_at: index });
+        self.update_all_partitions(|(image, _), state| {
+            let was_leader = state.leader == id;
             let mut new = state.clone();
-            if led && keeps {
+            if was_leader && keep_epoch {
                 return None;
             }
-            if empty && state.replicas.contains(&id) {
+            if disk_empty && state.replicas.contains(&id) {
                 new.partition_epoch += 1;
                 new.distrust(id);
             }
-            if state.leader < 0 || led {
-                let other = if led { id } else { -1 };
-                let next = new.elect(|replica| image.lives(replica), election, other);
+            if state.leader < 0 || was_leader {
+                let excluded = if was_leader { id } else { -1 };
+                let next = new.elect(|replica| image.is_alive(replica), election, excluded);
                 // If only an offline replica has all committed records, the partition stays
                 // leaderless.
-                let next = next.or((led && new.has_all(id)).then_some(id));
-                if let Some(next) = next.or(led.then_some(-1)) {
-                    new.lead(next);
+                let next = next.or((was_leader && new.has_all_committed(id)).then_some(id));
+                if let Some(next) = next.or(was_leader.then_some(-1)) {
+                    new.set_leader(next);
                 }
             }
             (new != *state).then_some(new)
@@ -381,19 +404,24 @@ impl Image {
     }
 
     /// Returns the broker's registration, or an error if `epoch` is not its current broker epoch.
-    fn known(&self, id: i32, epoch: i64) -> Result<&Broker, Answer> {
-        let known = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
-        known.ok_or_else(|| refused(ResponseError::StaleBrokerEpoch))
+    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&Broker, Answer> {
+        let registered = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
+        registered.ok_or_else(|| rejected(ResponseError::StaleBrokerEpoch))
     }
 
     /// Fences or unfences the broker with the given epoch. If nothing changes, returns the
     /// command's result as the error.
-    fn hold(&mut self, index: u64, (id, epoch): (i32, i64), fenced: bool) -> Result<(), Answer> {
-        let known = self.known(id, epoch)?;
-        if known.fenced == fenced {
+    fn set_fenced(
+        &mut self,
+        index: u64,
+        (id, epoch): (i32, i64),
+        fenced: bool,
+    ) -> Result<(), Answer> {
+        let registered = self.registered_broker(id, epoch)?;
+        if registered.fenced == fenced {
             return Err(Answer::Done { changed: false });
         }
-        let broker = Broker { fenced, since: index, ..known.clone() };
+        let broker = Broker { fenced, changed_at: index, ..registered.clone() };
         self.set_broker(id, broker);
         Ok(())
     }
@@ -402,23 +430,23 @@ impl Image {
         &mut self,
         index: u64,
         (id, epoch): (i32, i64),
-        election: Election,
+        election: ElectionPolicy,
     ) -> Result<Answer, Answer> {
-        self.hold(index, (id, epoch), true)?;
-        self.sweep(|(image, needed), state| {
-            let leaves = state.isr.len() > 1 && state.isr.contains(&id);
-            if state.leader != id && !leaves {
+        self.set_fenced(index, (id, epoch), true)?;
+        self.update_all_partitions(|(image, min_isr), state| {
+            let leaves_isr = state.isr.len() > 1 && state.isr.contains(&id);
+            if state.leader != id && !leaves_isr {
                 return None;
             }
             let mut new = state.clone();
-            if leaves {
-                let left = state.isr.iter().copied().filter(|replica| *replica != id);
-                new.in_sync(left.collect(), needed);
+            if leaves_isr {
+                let remaining = state.isr.iter().copied().filter(|replica| *replica != id);
+                new.set_isr(remaining.collect(), min_isr);
                 new.partition_epoch += 1;
             }
             if state.leader == id {
-                let next = new.elect(|replica| image.lives(replica), election, id);
-                new.lead(next.unwrap_or(-1));
+                let next = new.elect(|replica| image.is_alive(replica), election, id);
+                new.set_leader(next.unwrap_or(-1));
             }
             Some(new)
         });
@@ -429,16 +457,16 @@ impl Image {
         &mut self,
         index: u64,
         broker: (i32, i64),
-        election: Election,
+        election: ElectionPolicy,
     ) -> Result<Answer, Answer> {
-        self.hold(index, broker, false)?;
-        self.sweep(|(image, _), state| {
+        self.set_fenced(index, broker, false)?;
+        self.update_all_partitions(|(image, _), state| {
             if state.leader >= 0 {
                 return None;
             }
-            let next = state.elect(|replica| image.lives(replica), election, -1)?;
+            let next = state.elect(|replica| image.is_alive(replica), election, -1)?;
             let mut new = state.clone();
-            new.lead(next);
+            new.set_leader(next);
             Some(new)
         });
         Ok(Answer::Done { changed: true })
@@ -455,39 +483,41 @@ impl Image {
             isr,
         } = command
         else {
-            return Err(refused(ResponseError::InvalidRequest));
+            return Err(rejected(ResponseError::InvalidRequest));
         };
-        self.known(*broker, *broker_epoch)?;
+        self.registered_broker(*broker, *broker_epoch)?;
         let name = self.names.get(topic).cloned();
-        let name = name.ok_or_else(|| refused(ResponseError::UnknownTopicId))?;
-        let unknown = || refused(ResponseError::UnknownTopicOrPartition);
+        let name = name.ok_or_else(|| rejected(ResponseError::UnknownTopicId))?;
+        let unknown = || rejected(ResponseError::UnknownTopicOrPartition);
         let state = self.partition(&name, *partition).ok_or_else(unknown)?;
         if state.leader != *broker || *leader_epoch != state.leader_epoch {
-            return Err(refused(ResponseError::FencedLeaderEpoch));
+            return Err(rejected(ResponseError::FencedLeaderEpoch));
         }
-        let mut wanted = isr.clone();
-        wanted.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
-        wanted.dedup();
-        let strangers = wanted.iter().any(|replica| !state.replicas.contains(replica));
-        if strangers || !wanted.contains(broker) {
-            return Err(refused(ResponseError::InvalidRequest));
+        let mut requested = isr.clone();
+        requested.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
+        requested.dedup();
+        let has_non_replicas = requested.iter().any(|replica| !state.replicas.contains(replica));
+        if has_non_replicas || !requested.contains(broker) {
+            return Err(rejected(ResponseError::InvalidRequest));
         }
-        let mut now = state.isr.clone();
-        now.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
+        let mut current = state.isr.clone();
+        current.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
         // Accept a request that is already in effect, such as a retry after a lost response.
-        if wanted != now {
+        if requested != current {
             if *partition_epoch != state.partition_epoch {
-                return Err(refused(ResponseError::InvalidUpdateVersion));
+                return Err(rejected(ResponseError::InvalidUpdateVersion));
             }
-            if wanted.iter().any(|replica| !self.lives(*replica)) {
+            if requested.iter().any(|replica| !self.is_alive(*replica)) {
                 // A duplicate of this request may be in flight. Bump the epoch so that it is not
                 // accepted once the replicas are alive again.
-                self.alter(&name, *partition as usize, |state| state.partition_epoch += 1);
-                return Err(refused(ResponseError::IneligibleReplica));
+                self.update_partition(&name, *partition as usize, |state| {
+                    state.partition_epoch += 1
+                });
+                return Err(rejected(ResponseError::IneligibleReplica));
             }
-            let needed = self.topics.get(&name).map_or(0, |topic| self.needed(topic));
-            self.alter(&name, *partition as usize, |state| {
-                state.in_sync(wanted, needed);
+            let min_isr = self.topics.get(&name).map_or(0, |topic| self.strict_min_isr_of(topic));
+            self.update_partition(&name, *partition as usize, |state| {
+                state.set_isr(requested, min_isr);
                 state.partition_epoch += 1;
             });
         }
@@ -497,12 +527,12 @@ impl Image {
     }
 
     /// Raises the high watermarks of the given partitions, skipping unknown ones.
-    fn note(&mut self, ends: &[(u64, u32, i64)]) -> (Answer, Change) {
+    fn raise_watermarks(&mut self, watermarks: &[(u64, u32, i64)]) -> (Answer, Change) {
         let mut changed = false;
-        for (topic, partition, end) in ends {
+        for (topic, partition, end) in watermarks {
             let Some(name) = self.names.get(topic).cloned() else { continue };
             if self.partition(&name, *partition).is_some_and(|state| state.watermark < *end) {
-                self.alter(&name, *partition as usize, |state| state.watermark = *end);
+                self.update_partition(&name, *partition as usize, |state| state.watermark = *end);
                 changed = true;
             }
         }
@@ -510,11 +540,16 @@ impl Image {
         (Answer::Done { changed }, change)
     }
 
-    fn ids(&mut self, (id, epoch): (i32, i64), count: u32, afresh: bool) -> Result<Answer, Answer> {
-        self.known(id, epoch)?;
-        let first = if afresh { 0 } else { self.next_producer };
+    fn allocate_producer_ids(
+        &mut self,
+        (id, epoch): (i32, i64),
+        count: u32,
+        from_zero: bool,
+    ) -> Result<Answer, Answer> {
+        self.registered_broker(id, epoch)?;
+        let first = if from_zero { 0 } else { self.next_producer };
         let next = first.checked_add(i64::from(count));
-        self.next_producer = next.ok_or_else(|| refused(ResponseError::UnknownServerError))?;
+        self.next_producer = next.ok_or_else(|| rejected(ResponseError::UnknownServerError))?;
         Ok(Answer::Ids { first })
     }
 }

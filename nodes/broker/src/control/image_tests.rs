@@ -6,9 +6,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
-use super::command::{Answer, Command, Election};
+use super::command::{Answer, Command, ElectionPolicy};
 use super::encoding;
-use super::image::{Image, PartitionState, refused};
+use super::image::{Image, PartitionState, rejected};
 use super::settings::Settings;
 
 const HOSTS: i32 = 4;
@@ -20,19 +20,20 @@ type Step = [u8; 10];
 
 /// Builds a command whose ids and epochs are likely to be valid for `image`.
 fn command(image: &Image, step: &Step) -> Command {
-    let [kind, broker, name, partition, election, number, old @ ..] = *step;
+    let [kind, broker, name, partition, election, number, extra @ ..] = *step;
     let broker = i32::from(broker) % HOSTS + 1;
     let name = NAMES[usize::from(name) % 3];
     let partition = u32::from(partition) % 4;
     let topic = image.topics.get(name).map_or(0, |topic| topic.id);
-    let election = if election % 5 > 0 { Election::Clean } else { Election::Unclean };
+    let election = if election % 5 > 0 { ElectionPolicy::Clean } else { ElectionPolicy::Unclean };
     let one_in = |chance: u8, number: u8| number.is_multiple_of(chance);
-    let epoch_of = |broker: i32| image.brokers.get(&broker).map_or(1, |known| known.epoch);
-    let epoch = epoch_of(broker) - i64::from(one_in(10, old[0]));
+    let epoch_of =
+        |broker: i32| image.brokers.get(&broker).map_or(1, |registered| registered.epoch);
+    let epoch = epoch_of(broker) - i64::from(one_in(10, extra[0]));
     match kind % 29 {
         0..3 => {
             let incarnation = u128::from(number % 6);
-            let empty = one_in(5, old[0]);
+            let empty = one_in(5, extra[0]);
             Command::Register { broker, incarnation, election, keeps: false, empty }
         }
         3..7 => Command::Fence { broker, epoch, election },
@@ -41,22 +42,22 @@ fn command(image: &Image, step: &Step) -> Command {
             let hosts = HOSTS as u8;
             let replication = number % 6;
             let name = name.into();
-            Command::Create { hosts, partitions: u32::from(old[0] % 5), replication, name }
+            Command::Create { hosts, partitions: u32::from(extra[0] % 5), replication, name }
         }
         13..19 => {
             let state = image.partition(name, partition);
             // The request often comes from the leader. The new ISR always includes the requester.
             let leader = state.map(|state| state.leader).filter(|id| *id > 0 && number % 2 > 0);
             let broker = leader.unwrap_or(broker);
-            let others = old.iter().map(|id| i32::from(*id) % (HOSTS + 1)).filter(|id| *id > 0);
+            let others = extra.iter().map(|id| i32::from(*id) % (HOSTS + 1)).filter(|id| *id > 0);
             Command::Alter {
                 topic,
                 partition,
                 broker,
-                broker_epoch: epoch_of(broker) - i64::from(one_in(10, old[1])),
-                leader_epoch: state.map_or(0, |s| s.leader_epoch) + i32::from(one_in(10, old[2])),
+                broker_epoch: epoch_of(broker) - i64::from(one_in(10, extra[1])),
+                leader_epoch: state.map_or(0, |s| s.leader_epoch) + i32::from(one_in(10, extra[2])),
                 partition_epoch: state.map_or(0, |s| s.partition_epoch)
-                    + i32::from(one_in(10, old[3])),
+                    + i32::from(one_in(10, extra[3])),
                 isr: others.chain([broker]).collect(),
             }
         }
@@ -65,15 +66,15 @@ fn command(image: &Image, step: &Step) -> Command {
         23..25 => Command::Extend { topic, hosts: HOSTS as u8, partitions: u32::from(number % 8) },
         25 => {
             let mut settings = Settings::default();
-            settings.change(&[(old[1] % 3, true, u64::from(old[2]))]);
+            settings.apply(&[(extra[1] % 3, true, u64::from(extra[2]))]);
             let hosts = HOSTS as u8;
             let replication = number % 6;
             let name = name.into();
-            let partitions = u32::from(old[0] % 5);
+            let partitions = u32::from(extra[0] % 5);
             Command::CreateWith { hosts, partitions, replication, settings, name }
         }
         26 => {
-            let changes = vec![(number % 3, old[0] % 3 > 0, u64::from(old[1]))];
+            let changes = vec![(number % 3, extra[0] % 3 > 0, u64::from(extra[1]))];
             Command::Configure { topic, changes }
         }
         _ => Command::Ids {
@@ -86,21 +87,21 @@ fn command(image: &Image, step: &Step) -> Command {
 }
 
 /// Asserts the invariants that hold in every image.
-fn is_sound(image: &Image) {
+fn assert_invariants(image: &Image) {
     for topic in image.topics.values() {
         for state in &topic.partitions {
             assert!(!state.isr.is_empty(), "{state:?}");
             assert!(state.isr.iter().all(|b| state.replicas.contains(b)), "{state:?}");
             assert!(state.leader == -1 || state.isr.contains(&state.leader), "{state:?}");
-            assert!(state.leader == -1 || image.lives(state.leader), "{state:?}");
-            let dead = state.isr.iter().filter(|b| !image.lives(**b)).count();
+            assert!(state.leader == -1 || image.is_alive(state.leader), "{state:?}");
+            let dead = state.isr.iter().filter(|b| !image.is_alive(**b)).count();
             assert!(dead == 0 || (dead == 1 && state.isr.len() == 1), "{state:?}");
         }
     }
 }
 
 /// Asserts the invariants that hold between consecutive states of a partition.
-fn follows(old: &PartitionState, new: &PartitionState, command: &Command) {
+fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: &Command) {
     assert_eq!(old.replicas, new.replicas);
     assert!(new.watermark >= old.watermark);
     if old.leader != new.leader {
@@ -115,9 +116,9 @@ fn follows(old: &PartitionState, new: &PartitionState, command: &Command) {
         assert_eq!(new.unclean, !old.isr.contains(&new.leader), "{old:?} {new:?} {command:?}");
         let clean = matches!(
             command,
-            Command::Register { election: Election::Clean, .. }
-                | Command::Fence { election: Election::Clean, .. }
-                | Command::Unfence { election: Election::Clean, .. }
+            Command::Register { election: ElectionPolicy::Clean, .. }
+                | Command::Fence { election: ElectionPolicy::Clean, .. }
+                | Command::Unfence { election: ElectionPolicy::Clean, .. }
         );
         assert!(!clean || !new.unclean, "{old:?} {new:?} {command:?}");
     }
@@ -126,59 +127,59 @@ fn follows(old: &PartitionState, new: &PartitionState, command: &Command) {
 proptest! {
     #[test]
     fn image_keeps_invariants_and_replays_deterministically(
-        steps in prop::collection::vec(any::<Step>(), 0..120), cut in 0usize..120,
+        steps in prop::collection::vec(any::<Step>(), 0..120), snapshot_at in 0usize..120,
     ) {
         let mut image = Image::default();
-        let mut given = Vec::new();
+        let mut allocated = Vec::new();
         let mut log = Vec::new();
         let mut snapshot = None;
         for (number, step) in steps.iter().enumerate() {
-            if number == cut {
+            if number == snapshot_at {
                 snapshot = Some(encoding::encode(&image, None));
             }
             let index = number as u64 + 1;
             let command = command(&image, step);
             let before = image.clone();
-            let (answer, _) = image.apply(index, &command);
-            is_sound(&image);
+            let (outcome, _) = image.apply(index, &command);
+            assert_invariants(&image);
             for (name, topic) in &before.topics {
-                let Some(now) = image.topics.get(name) else {
+                let Some(after) = image.topics.get(name) else {
                     prop_assert_eq!(&command, &Command::Delete { topic: topic.id });
-                    let led = topic.partitions.iter().map(|state| state.leader_epoch);
-                    prop_assert!(led.max().unwrap() < image.first_epoch, "new topics start at a higher leader epoch");
+                    let leader_epochs = topic.partitions.iter().map(|state| state.leader_epoch);
+                    prop_assert!(leader_epochs.max().unwrap() < image.first_epoch, "new topics start at a higher leader epoch");
                     continue;
                 };
-                prop_assert!(now.id == topic.id && now.partitions.len() >= topic.partitions.len());
-                for (old, new) in topic.partitions.iter().zip(&now.partitions) {
-                    follows(old, new, &command);
+                prop_assert!(after.id == topic.id && after.partitions.len() >= topic.partitions.len());
+                for (old, new) in topic.partitions.iter().zip(&after.partitions) {
+                    assert_valid_transition(old, new, &command);
                 }
             }
             let count = image.topics.values().map(|topic| topic.partitions.len() as u32).sum();
-            prop_assert_eq!(image.partitions(), count);
+            prop_assert_eq!(image.partition_count(), count);
             let ineligible = ResponseError::IneligibleReplica.code();
-            if matches!(answer, Answer::Refused { code } if code != ineligible) {
+            if matches!(outcome, Answer::Refused { code } if code != ineligible) {
                 let mut same = before;
                 same.applied = index;
                 prop_assert_eq!(&image, &same, "a rejected command changes nothing");
             }
-            if let (Answer::Ids { first }, Command::Ids { count, .. }) = (&answer, &command) {
-                given.push(*first..*first + i64::from(*count));
+            if let (Answer::Ids { first }, Command::Ids { count, .. }) = (&outcome, &command) {
+                allocated.push(*first..*first + i64::from(*count));
             }
-            log.push((index, command, answer));
+            log.push((index, command, outcome));
         }
-        given.windows(2).for_each(|pair| assert!(pair[0].end <= pair[1].start, "{pair:?}"));
+        allocated.windows(2).for_each(|pair| assert!(pair[0].end <= pair[1].start, "{pair:?}"));
 
         let bytes = encoding::encode(&image, None);
         let (decoded, _) = encoding::decode(&bytes).expect("an encoded image should decode");
         prop_assert_eq!(&decoded, &image);
         prop_assert_eq!(decoded.hash(), image.hash());
-        let mut again = snapshot.map_or_else(Image::default, |s| encoding::decode(&s).unwrap().0);
-        let from = again.applied;
-        for (index, command, answer) in log.iter().filter(|(index, ..)| *index > from) {
-            prop_assert_eq!(&again.apply(*index, command).0, answer);
+        let mut replayed = snapshot.map_or_else(Image::default, |s| encoding::decode(&s).unwrap().0);
+        let from = replayed.applied;
+        for (index, command, outcome) in log.iter().filter(|(index, ..)| *index > from) {
+            prop_assert_eq!(&replayed.apply(*index, command).0, outcome);
         }
-        prop_assert_eq!(&again, &image);
-        prop_assert_eq!(again.hash(), image.hash());
+        prop_assert_eq!(&replayed, &image);
+        prop_assert_eq!(replayed.hash(), image.hash());
     }
 
     #[test]
@@ -197,7 +198,7 @@ proptest! {
         bytes[at] ^= flip;
         if let Some(other) = encoding::decode(&bytes) {
             let (other, groups) = other;
-            prop_assert_eq!(encoding::encode(&other, encoding::groups(&groups)), bytes);
+            prop_assert_eq!(encoding::encode(&other, encoding::encode_groups(&groups)), bytes);
         }
     }
 }
@@ -207,7 +208,7 @@ proptest! {
 pub(super) fn cluster() -> Image {
     let mut image = Image::default();
     for broker in 1..=3 {
-        image.apply(broker as u64, &boot(broker, broker as u128, Election::Clean));
+        image.apply(broker as u64, &boot(broker, broker as u128, ElectionPolicy::Clean));
     }
     let name: Arc<str> = "t".into();
     let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name };
@@ -215,17 +216,17 @@ pub(super) fn cluster() -> Image {
     image
 }
 
-pub(super) fn boot(broker: i32, incarnation: u128, election: Election) -> Command {
+pub(super) fn boot(broker: i32, incarnation: u128, election: ElectionPolicy) -> Command {
     Command::Register { broker, incarnation, election, keeps: false, empty: false }
 }
 
 /// Like `boot`, but for a broker whose disk was wiped.
-fn boot_emptied(broker: i32, incarnation: u128) -> Command {
-    let election = Election::Clean;
+fn boot_with_empty_disk(broker: i32, incarnation: u128) -> Command {
+    let election = ElectionPolicy::Clean;
     Command::Register { broker, incarnation, election, keeps: false, empty: true }
 }
 
-fn fence(broker: i32, election: Election) -> Command {
+fn fence(broker: i32, election: ElectionPolicy) -> Command {
     Command::Fence { broker, epoch: i64::from(broker), election }
 }
 
@@ -250,13 +251,13 @@ fn snapshot_encoding_is_stable() {
 #[test]
 fn recreated_topic_gets_new_id_and_leader_epoch() {
     let mut image = cluster();
-    image.apply(5, &fence(1, Election::Clean));
+    image.apply(5, &fence(1, ElectionPolicy::Clean));
     assert_eq!(state(&image).1, 1);
-    let plain = image.clone();
-    let gone = refused(ResponseError::UnknownTopicOrPartition);
+    let before_delete = image.clone();
+    let unknown_topic = rejected(ResponseError::UnknownTopicOrPartition);
     assert_eq!(image.apply(6, &Command::Delete { topic: 4 }).0, Answer::Done { changed: true });
-    assert_eq!(image.apply(7, &Command::Delete { topic: 4 }).0, gone);
-    assert!(image.topics.is_empty() && image.partitions() == 0);
+    assert_eq!(image.apply(7, &Command::Delete { topic: 4 }).0, unknown_topic);
+    assert!(image.topics.is_empty() && image.partition_count() == 0);
     let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name: "t".into() };
     assert_eq!(image.apply(8, &create).0, Answer::Created { topic: 8 });
     assert_eq!(
@@ -264,15 +265,15 @@ fn recreated_topic_gets_new_id_and_leader_epoch() {
         (2, 2, vec![2, 3], false),
         "the new topic starts at an unused leader epoch"
     );
-    assert_eq!((plain.topics["t"].mark(), image.topics["t"].mark()), (0, 8));
+    assert_eq!((before_delete.topics["t"].incarnation(), image.topics["t"].incarnation()), (0, 8));
     assert_eq!(
         image.apply(9, &alter((2, 2), 1, 1, &[2])).0,
-        refused(ResponseError::UnknownTopicId)
+        rejected(ResponseError::UnknownTopicId)
     );
-    let plain = encoding::encode(&plain, None);
-    let now = encoding::encode(&image, None);
+    let before_delete = encoding::encode(&before_delete, None);
+    let recreated = encoding::encode(&image, None);
     assert_eq!(
-        (plain[0], now[0]),
+        (before_delete[0], recreated[0]),
         (1, 2),
         "an image without deletions keeps the format that older versions read"
     );
@@ -284,7 +285,7 @@ fn topic_grows_but_never_shrinks() {
     let mut extend = |index, partitions| {
         image.apply(index, &Command::Extend { topic: 4, hosts: 3, partitions }).0
     };
-    let invalid = refused(ResponseError::InvalidPartitions);
+    let invalid = rejected(ResponseError::InvalidPartitions);
     assert_eq!([extend(5, 0), extend(6, 1), extend(7, 1001)], [(); 3].map(|()| invalid.clone()));
     assert_eq!(extend(8, 4), Answer::Done { changed: true });
     let leaders: Vec<i32> = image.topics["t"].partitions.iter().map(|s| s.leader).collect();
@@ -297,20 +298,20 @@ fn topic_grows_but_never_shrinks() {
 fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
     let mut image = cluster();
     assert_eq!(state(&image), (1, 0, vec![1, 2, 3], false));
-    image.apply(5, &fence(1, Election::Clean));
+    image.apply(5, &fence(1, ElectionPolicy::Clean));
     assert_eq!(state(&image), (2, 1, vec![2, 3], false));
-    image.apply(6, &fence(3, Election::Clean));
+    image.apply(6, &fence(3, ElectionPolicy::Clean));
     assert_eq!(state(&image), (2, 1, vec![2], false), "fencing a follower causes no election");
-    image.apply(7, &fence(2, Election::Clean));
+    image.apply(7, &fence(2, ElectionPolicy::Clean));
     assert_eq!(state(&image), (-1, 2, vec![2], false), "the last ISR member stays in the ISR");
     let unfence =
         |broker: i32, election| Command::Unfence { broker, epoch: i64::from(broker), election };
     let mut unclean = image.clone();
-    image.apply(8, &unfence(1, Election::Clean));
+    image.apply(8, &unfence(1, ElectionPolicy::Clean));
     assert_eq!(state(&image), (-1, 2, vec![2], false));
-    image.apply(9, &unfence(2, Election::Clean));
+    image.apply(9, &unfence(2, ElectionPolicy::Clean));
     assert_eq!(state(&image), (2, 3, vec![2], false));
-    unclean.apply(8, &unfence(1, Election::Unclean));
+    unclean.apply(8, &unfence(1, ElectionPolicy::Unclean));
     assert_eq!(
         state(&unclean),
         (1, 3, vec![1], true),
@@ -321,25 +322,26 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
 #[test]
 fn restarted_leader_gets_new_epoch_or_is_replaced() {
     let mut image = cluster();
-    let (answer, _) = image.apply(5, &boot(1, 9, Election::Clean));
+    let (answer, _) = image.apply(5, &boot(1, 9, ElectionPolicy::Clean));
     assert_eq!(answer, Answer::Registered { epoch: 5 });
     assert_eq!(state(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
     same.applied = 6;
     assert_eq!(
-        image.apply(6, &boot(1, 9, Election::Clean)).0,
+        image.apply(6, &boot(1, 9, ElectionPolicy::Clean)).0,
         answer,
         "a duplicate registration gets the same epoch"
     );
     assert_eq!(image, same);
-    image.apply(7, &fence(3, Election::Clean));
-    image.apply(8, &Command::Fence { broker: 1, epoch: 5, election: Election::Clean });
-    image.apply(9, &boot(2, 10, Election::Clean));
+    image.apply(7, &fence(3, ElectionPolicy::Clean));
+    image.apply(8, &Command::Fence { broker: 1, epoch: 5, election: ElectionPolicy::Clean });
+    image.apply(9, &boot(2, 10, ElectionPolicy::Clean));
     assert_eq!(state(&image), (2, 2, vec![2], false), "no other replica can lead");
     let incarnation = 11;
-    let election = Election::Clean;
-    let keeps = Command::Register { broker: 2, incarnation, election, keeps: true, empty: false };
-    image.apply(10, &keeps);
+    let election = ElectionPolicy::Clean;
+    let keep_epoch =
+        Command::Register { broker: 2, incarnation, election, keeps: true, empty: false };
+    image.apply(10, &keep_epoch);
     assert_eq!(
         state(&image),
         (2, 2, vec![2], false),
@@ -350,11 +352,11 @@ fn restarted_leader_gets_new_epoch_or_is_replaced() {
 #[test]
 fn broker_with_empty_disk_leaves_isr() {
     let mut image = cluster();
-    image.apply(5, &boot_emptied(2, 9));
+    image.apply(5, &boot_with_empty_disk(2, 9));
     assert_eq!(state(&image), (1, 0, vec![1, 3], false));
-    image.apply(6, &boot_emptied(1, 10));
+    image.apply(6, &boot_with_empty_disk(1, 10));
     assert_eq!(state(&image), (3, 1, vec![3], false), "the old leader is replaced");
-    image.apply(7, &boot_emptied(3, 11));
+    image.apply(7, &boot_with_empty_disk(3, 11));
     assert_eq!(state(&image), (3, 2, vec![3], false), "the last ISR member stays");
 }
 
@@ -362,13 +364,13 @@ fn broker_with_empty_disk_leaves_isr() {
 fn pending_isr_expansion_is_rejected_after_disk_loss() {
     let mut image = cluster();
     image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
-    let wish = alter((1, 1), 0, 1, &[1, 2, 3]);
-    let mut whole = image.clone();
-    whole.apply(6, &boot(2, 9, Election::Clean));
-    whole.apply(7, &wish);
-    assert_eq!(state(&whole).2, [1, 2, 3], "n2 kept its log");
-    image.apply(6, &boot_emptied(2, 9));
-    assert_eq!(image.apply(7, &wish).0, refused(ResponseError::InvalidUpdateVersion));
+    let expand_isr = alter((1, 1), 0, 1, &[1, 2, 3]);
+    let mut intact = image.clone();
+    intact.apply(6, &boot(2, 9, ElectionPolicy::Clean));
+    intact.apply(7, &expand_isr);
+    assert_eq!(state(&intact).2, [1, 2, 3], "n2 kept its log");
+    image.apply(6, &boot_with_empty_disk(2, 9));
+    assert_eq!(image.apply(7, &expand_isr).0, rejected(ResponseError::InvalidUpdateVersion));
     assert_eq!(state(&image).2, [1, 3]);
 }
 
@@ -378,46 +380,46 @@ fn injected_election_bug_picks_out_of_sync_replica() {
     image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
     assert_eq!(state(&image).2, [1, 3]);
     let mut clean = image.clone();
-    image.apply(6, &fence(1, Election::Any));
+    image.apply(6, &fence(1, ElectionPolicy::Any));
     assert_eq!(state(&image), (2, 1, vec![2], true));
-    clean.apply(6, &fence(1, Election::Unclean));
+    clean.apply(6, &fence(1, ElectionPolicy::Unclean));
     assert_eq!(state(&clean), (3, 1, vec![3], false), "an in-sync replica is alive");
 }
 
 #[test]
 fn isr_change_requires_current_epochs() {
     let mut image = cluster();
-    let granted = |isr: &[i32], partition_epoch| Answer::Altered {
+    let accepted = |isr: &[i32], partition_epoch| Answer::Altered {
         leader: 1,
         leader_epoch: 0,
         partition_epoch,
         isr: isr.to_vec(),
     };
     let mut index = 4;
-    let mut ask = |command: &Command| {
+    let mut apply = |command: &Command| {
         index += 1;
         image.apply(index, command).0
     };
-    assert_eq!(ask(&alter((1, 1), 0, 0, &[2, 1])), granted(&[1, 2], 1));
+    assert_eq!(apply(&alter((1, 1), 0, 0, &[2, 1])), accepted(&[1, 2], 1));
     assert_eq!(
-        ask(&alter((1, 1), 0, 0, &[1, 2])),
-        granted(&[1, 2], 1),
+        apply(&alter((1, 1), 0, 0, &[1, 2])),
+        accepted(&[1, 2], 1),
         "a duplicate request is accepted"
     );
-    let version = refused(ResponseError::InvalidUpdateVersion);
-    assert_eq!(ask(&alter((1, 1), 0, 0, &[1, 2, 3])), version);
-    let fenced = refused(ResponseError::FencedLeaderEpoch);
-    assert_eq!(ask(&alter((2, 2), 0, 1, &[2])), fenced, "n2 is not the leader");
-    assert_eq!(ask(&alter((1, 1), 1, 1, &[1])), fenced);
-    assert_eq!(ask(&alter((1, 9), 0, 1, &[1])), refused(ResponseError::StaleBrokerEpoch));
-    let invalid = refused(ResponseError::InvalidRequest);
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[2, 3])), invalid, "the ISR must include the leader");
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 4])), invalid, "n4 is not a replica");
-    ask(&fence(3, Election::Clean));
-    let gone = refused(ResponseError::IneligibleReplica);
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 2, 3])), gone);
+    let version = rejected(ResponseError::InvalidUpdateVersion);
+    assert_eq!(apply(&alter((1, 1), 0, 0, &[1, 2, 3])), version);
+    let fenced = rejected(ResponseError::FencedLeaderEpoch);
+    assert_eq!(apply(&alter((2, 2), 0, 1, &[2])), fenced, "n2 is not the leader");
+    assert_eq!(apply(&alter((1, 1), 1, 1, &[1])), fenced);
+    assert_eq!(apply(&alter((1, 9), 0, 1, &[1])), rejected(ResponseError::StaleBrokerEpoch));
+    let invalid = rejected(ResponseError::InvalidRequest);
+    assert_eq!(apply(&alter((1, 1), 0, 1, &[2, 3])), invalid, "the ISR must include the leader");
+    assert_eq!(apply(&alter((1, 1), 0, 1, &[1, 4])), invalid, "n4 is not a replica");
+    apply(&fence(3, ElectionPolicy::Clean));
+    let ineligible = rejected(ResponseError::IneligibleReplica);
+    assert_eq!(apply(&alter((1, 1), 0, 1, &[1, 2, 3])), ineligible);
     assert_eq!(
-        ask(&alter((1, 1), 0, 1, &[1, 2, 3])),
+        apply(&alter((1, 1), 0, 1, &[1, 2, 3])),
         version,
         "a duplicate of a rejected request is stale"
     );
@@ -425,11 +427,11 @@ fn isr_change_requires_current_epochs() {
     if let Command::Alter { partition, .. } = &mut unknown {
         *partition = 1;
     }
-    assert_eq!(ask(&unknown), refused(ResponseError::UnknownTopicOrPartition));
+    assert_eq!(apply(&unknown), rejected(ResponseError::UnknownTopicOrPartition));
     if let Command::Alter { topic, .. } = &mut unknown {
         *topic = 5;
     }
-    assert_eq!(ask(&unknown), refused(ResponseError::UnknownTopicId));
+    assert_eq!(apply(&unknown), rejected(ResponseError::UnknownTopicId));
 }
 
 #[test]
@@ -441,17 +443,17 @@ fn topics_are_validated_and_placed_round_robin() {
             image.apply(index, &Command::Create { hosts: 3, partitions, replication, name });
         (answer, image.clone())
     };
-    assert_eq!(create(5, "t", 1, 1).0, refused(ResponseError::TopicAlreadyExists));
+    assert_eq!(create(5, "t", 1, 1).0, rejected(ResponseError::TopicAlreadyExists));
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a b", "a/b", "ä", &long] {
-        assert_eq!(create(6, name, 1, 1).0, refused(ResponseError::InvalidTopicException));
+        assert_eq!(create(6, name, 1, 1).0, rejected(ResponseError::InvalidTopicException));
     }
     for partitions in [0, 65, u32::MAX] {
-        assert_eq!(create(7, "u", partitions, 1).0, refused(ResponseError::InvalidPartitions));
+        assert_eq!(create(7, "u", partitions, 1).0, rejected(ResponseError::InvalidPartitions));
     }
     for replication in [0, 4, 255] {
         let answer = create(8, "u", 1, replication).0;
-        assert_eq!(answer, refused(ResponseError::InvalidReplicationFactor));
+        assert_eq!(answer, rejected(ResponseError::InvalidReplicationFactor));
     }
     let (_, image) = create(9, "u", 4, 2);
     let leaders: Vec<i32> = image.topics["u"].partitions.iter().map(|s| s.leader).collect();
@@ -461,11 +463,11 @@ fn topics_are_validated_and_placed_round_robin() {
         create(10 + number, &format!("n{number}"), 64, 1);
     }
     let (_, full) = create(200, "rest", 75, 1);
-    assert_eq!(full.partitions(), 5 + 155 * 64);
-    assert_eq!(create(201, "x", 64, 1).1.partitions(), 5 + 155 * 64 + 64);
+    assert_eq!(full.partition_count(), 5 + 155 * 64);
+    assert_eq!(create(201, "x", 64, 1).1.partition_count(), 5 + 155 * 64 + 64);
     assert_eq!(
         create(202, "y", 64, 1).0,
-        refused(ResponseError::InvalidPartitions),
+        rejected(ResponseError::InvalidPartitions),
         "the cluster limit is 10,000 partitions"
     );
 }
@@ -475,9 +477,9 @@ fn offline_broker_gets_a_replica_but_is_not_in_isr() {
     let mut image = Image::default();
     let name: Arc<str> = "t".into();
     let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
-    let nobody = refused(ResponseError::LeaderNotAvailable);
-    assert_eq!(image.apply(1, &create).0, nobody, "no broker is alive");
-    image.apply(2, &boot(2, 1, Election::Clean));
+    let no_leader = rejected(ResponseError::LeaderNotAvailable);
+    assert_eq!(image.apply(1, &create).0, no_leader, "no broker is alive");
+    image.apply(2, &boot(2, 1, ElectionPolicy::Clean));
     image.apply(3, &create);
     for state in &image.topics["t"].partitions {
         assert_eq!((state.leader, &state.isr[..], state.replicas.len()), (2, &[2][..], 3));

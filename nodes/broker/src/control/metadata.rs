@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 use super::command::{Answer, Command};
 use super::image::{Change, Image, Topic};
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// A handle to this broker's view of the metadata. Clones share the same state.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ struct Shared {
     state: Mutex<State>,
     changed: Notify,
     /// This broker's id, if the partitions that it should follow are hidden from it.
-    hides_from: Option<i32>,
+    hide_followed_from: Option<i32>,
 }
 
 #[derive(Default)]
@@ -42,33 +42,35 @@ struct State {
     image: Image,
     version: u64,
     /// High watermarks that were set locally and are not in the log.
-    direct: BTreeMap<Place, i64>,
+    local_watermarks: BTreeMap<PartitionId, i64>,
     /// The cached snapshot of the current image, built on first use.
-    picture: Option<Arc<Image>>,
+    snapshot: Option<Arc<Image>>,
     /// The cached snapshot with this broker's followed partitions hidden.
-    partial: Option<Arc<Image>>,
+    filtered_snapshot: Option<Arc<Image>>,
 }
 
 impl State {
-    fn forget_pictures(&mut self) {
-        (self.picture, self.partial) = (None, None);
+    fn invalidate_snapshots(&mut self) {
+        (self.snapshot, self.filtered_snapshot) = (None, None);
     }
 
-    fn picture(&mut self) -> Arc<Image> {
-        let made = || {
+    fn snapshot(&mut self) -> Arc<Image> {
+        let build = || {
             let mut image = self.image.clone();
-            self.direct.iter().for_each(|(place, end)| image.see(place, *end));
+            self.local_watermarks
+                .iter()
+                .for_each(|(place, end)| image.raise_watermark_locally(place, *end));
             Arc::new(image)
         };
-        self.picture.get_or_insert_with(made).clone()
+        self.snapshot.get_or_insert_with(build).clone()
     }
 }
 
 impl Metadata {
     /// Creates empty metadata. If `hide_followed_from` is this broker's id, the partitions that it
     /// should follow are hidden from it.
-    pub(crate) fn new(hides_from: Option<i32>) -> Metadata {
-        let shared = Shared { state: Mutex::default(), changed: Notify::new(), hides_from };
+    pub(crate) fn new(hide_followed_from: Option<i32>) -> Metadata {
+        let shared = Shared { state: Mutex::default(), changed: Notify::new(), hide_followed_from };
         Metadata { shared: Arc::new(shared) }
     }
 
@@ -76,15 +78,17 @@ impl Metadata {
     /// is off.
     pub(crate) fn image(&self) -> Arc<Image> {
         let mut state = self.shared.state.lock();
-        let picture = state.picture();
-        let Some(me) = self.shared.hides_from else { return picture };
-        let partial = state.partial.get_or_insert_with(|| Arc::new(without_followed(&picture, me)));
-        partial.clone()
+        let snapshot = state.snapshot();
+        let Some(me) = self.shared.hide_followed_from else { return snapshot };
+        let filtered = state
+            .filtered_snapshot
+            .get_or_insert_with(|| Arc::new(without_followed(&snapshot, me)));
+        filtered.clone()
     }
 
     /// Returns an unfiltered snapshot of the metadata, for responses to clients.
-    pub(crate) fn whole(&self) -> Arc<Image> {
-        self.shared.state.lock().picture()
+    pub(crate) fn full_image(&self) -> Arc<Image> {
+        self.shared.state.lock().snapshot()
     }
 
     /// The version of the snapshot that `image` returns.
@@ -107,10 +111,10 @@ impl Metadata {
     }
 
     /// Waits until `f` returns `Some` for the unfiltered image, and returns that value.
-    pub(crate) async fn until<T>(&self, look: impl Fn(&Image) -> Option<T>) -> T {
+    pub(crate) async fn wait_for<T>(&self, f: impl Fn(&Image) -> Option<T>) -> T {
         loop {
             let seen = self.version();
-            if let Some(found) = look(&self.whole()) {
+            if let Some(found) = f(&self.full_image()) {
                 return found;
             }
             self.changed(seen).await;
@@ -118,32 +122,34 @@ impl Metadata {
     }
 
     /// Raises a high watermark in this broker's memory only.
-    pub(crate) fn set_watermark(&self, place: &Place, end: i64) {
+    pub(crate) fn set_watermark(&self, place: &PartitionId, end: i64) {
         let mut state = self.shared.state.lock();
-        let known = state.direct.entry(place.clone()).or_insert(end);
-        *known = end.max(*known);
-        state.forget_pictures();
+        let watermark = state.local_watermarks.entry(place.clone()).or_insert(end);
+        *watermark = end.max(*watermark);
+        state.invalidate_snapshots();
     }
 
     /// Calls `f` with the image built from the log, which excludes local watermarks.
-    pub(crate) fn with<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
-        look(&self.shared.state.lock().image)
+    pub(crate) fn with<T>(&self, f: impl FnOnce(&Image) -> T) -> T {
+        f(&self.shared.state.lock().image)
     }
 
     /// Applies the command of the log entry at `index`.
     pub(super) fn apply(&self, index: u64, command: &Command) -> Answer {
         let mut state = self.shared.state.lock();
-        let (answer, change) = state.image.apply(index, command);
-        if let (Command::Delete { .. }, State { image, direct, .. }) = (command, &mut *state) {
-            direct.retain(|place, _| image.topics.contains_key(&place.topic));
+        let (outcome, change) = state.image.apply(index, command);
+        if let (Command::Delete { .. }, State { image, local_watermarks, .. }) =
+            (command, &mut *state)
+        {
+            local_watermarks.retain(|place, _| image.topics.contains_key(&place.topic));
         }
-        state.forget_pictures();
+        state.invalidate_snapshots();
         if change == Change::Structure {
             state.version += 1;
             drop(state);
             self.shared.changed.notify_waiters();
         }
-        answer
+        outcome
     }
 
     /// Replaces the image with one restored from a Raft snapshot.
@@ -151,11 +157,11 @@ impl Metadata {
         let mut state = self.shared.state.lock();
         if state.image.first_epoch != image.first_epoch {
             // Topics were deleted, and may have been recreated.
-            state.direct.clear();
+            state.local_watermarks.clear();
         }
         state.image = image;
         state.version += 1;
-        state.forget_pictures();
+        state.invalidate_snapshots();
         drop(state);
         self.shared.changed.notify_waiters();
     }
@@ -163,8 +169,8 @@ impl Metadata {
 
 /// Returns a copy of `image` in which every partition that broker `me` should follow has no leader.
 fn without_followed(image: &Image, me: i32) -> Image {
-    let mut partial = image.clone();
-    for topic in partial.topics.values_mut() {
+    let mut filtered = image.clone();
+    for topic in filtered.topics.values_mut() {
         let follows = |leader: i32, replicas: &[i32]| leader != me && replicas.contains(&me);
         if topic.partitions.iter().any(|state| follows(state.leader, &state.replicas)) {
             let topic: &mut Topic = Arc::make_mut(topic);
@@ -175,23 +181,23 @@ fn without_followed(image: &Image, me: i32) -> Image {
             }
         }
     }
-    partial
+    filtered
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use test_machine::at_once;
+    use test_machine::poll_once;
 
-    use crate::control::command::Election;
+    use crate::control::command::ElectionPolicy;
     use crate::control::image_tests;
 
     fn boot(metadata: &Metadata, index: u64, broker: i32) {
-        let command = image_tests::boot(broker, u128::from(index), Election::Clean);
+        let command = image_tests::boot(broker, u128::from(index), ElectionPolicy::Clean);
         metadata.apply(index, &command);
     }
 
-    fn a_topic(metadata: &Metadata) {
+    fn create_test_topic(metadata: &Metadata) {
         (1..=3).for_each(|broker| boot(metadata, broker as u64, broker));
         let name: Arc<str> = "t".into();
         let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
@@ -201,7 +207,7 @@ mod tests {
     #[test]
     fn snapshot_is_immutable_and_watermarks_do_not_bump_version() {
         let metadata = Metadata::new(None);
-        a_topic(&metadata);
+        create_test_topic(&metadata);
         let before = metadata.image();
         let version = metadata.version();
         metadata.apply(5, &Command::Watermarks { ends: vec![(4, 1, 7)] });
@@ -215,11 +221,11 @@ mod tests {
     #[test]
     fn local_watermark_is_visible_but_not_in_the_log() {
         let metadata = Metadata::new(None);
-        a_topic(&metadata);
+        create_test_topic(&metadata);
         let hash = metadata.with(Image::hash);
-        metadata.set_watermark(&Place::new("t", 2), 9);
-        metadata.set_watermark(&Place::new("t", 2), 8);
-        metadata.set_watermark(&Place::new("unknown", 0), 1);
+        metadata.set_watermark(&PartitionId::new("t", 2), 9);
+        metadata.set_watermark(&PartitionId::new("t", 2), 8);
+        metadata.set_watermark(&PartitionId::new("unknown", 0), 1);
         assert_eq!(metadata.image().partition("t", 2).unwrap().watermark, 9);
         assert_eq!(metadata.with(Image::hash), hash);
         metadata.apply(5, &Command::Watermarks { ends: vec![(4, 2, 20)] });
@@ -229,24 +235,24 @@ mod tests {
     #[test]
     fn without_metadata_replication_broker_sees_only_partitions_it_leads() {
         let metadata = Metadata::new(Some(1));
-        a_topic(&metadata);
+        create_test_topic(&metadata);
         let leaders = |image: Arc<Image>| -> Vec<i32> {
             image.topics["t"].partitions.iter().map(|state| state.leader).collect()
         };
-        assert_eq!(leaders(metadata.whole()), [1, 2, 3]);
+        assert_eq!(leaders(metadata.full_image()), [1, 2, 3]);
         assert_eq!(leaders(metadata.image()), [1, -1, -1]);
     }
 
     #[test]
     fn waiters_are_woken_on_change() {
         let metadata = Metadata::new(None);
-        let mut waits = pin!(metadata.changed(0));
-        assert_eq!(at_once(waits.as_mut()), None);
+        let mut changed = pin!(metadata.changed(0));
+        assert_eq!(poll_once(changed.as_mut()), None);
         boot(&metadata, 1, 1);
-        assert_eq!(at_once(waits), Some(1));
-        let mut finds = pin!(metadata.until(|image| image.lives(2).then_some(7)));
-        assert_eq!(at_once(finds.as_mut()), None);
+        assert_eq!(poll_once(changed), Some(1));
+        let mut broker_alive = pin!(metadata.wait_for(|image| image.is_alive(2).then_some(7)));
+        assert_eq!(poll_once(broker_alive.as_mut()), None);
         boot(&metadata, 2, 2);
-        assert_eq!(at_once(finds), Some(7));
+        assert_eq!(poll_once(broker_alive), Some(7));
     }
 }

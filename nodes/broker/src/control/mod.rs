@@ -18,29 +18,29 @@
 //! Not supported: a controller quorum separate from the brokers, and observers that only follow the
 //! metadata.
 
+mod alter_partition;
 mod broker_settings;
 #[cfg(test)]
 mod cluster_tests;
 mod command;
 mod configs;
-mod creation;
+mod create_partitions;
 mod deletion;
-mod duty;
+mod eligible_replicas;
 mod encoding;
 mod groups;
-mod growth;
 mod image;
 #[cfg(test)]
 mod image_tests;
-mod machine;
+mod liveness;
 mod metadata;
 mod peers;
 mod producers;
 mod serve;
 mod settings;
-mod standing;
+mod state_machine;
+mod topic_lifecycle;
 mod topics;
-mod wishes;
 
 use std::io;
 use std::ops::Deref;
@@ -58,27 +58,27 @@ use crate::config::{Config, Own};
 use crate::event::BrokerEvent;
 use crate::rules::Plants;
 
+pub(crate) use alter_partition::AlterError;
 pub(crate) use image::{Image, PartitionState, Topic};
 pub(crate) use metadata::Metadata;
-pub(crate) use peers::{Ask, Asking, Peers, Told};
+pub(crate) use peers::{ControllerRequest, ControllerResponse, ControllerResponseFuture, Peers};
 pub(crate) use settings::Settings;
-pub(crate) use wishes::AlterError;
 
-use command::{Answer, Command, Election};
-use duty::Sessions;
-use groups::Book;
-use image::refused;
-use machine::Machine;
-use producers::Ids;
+use command::{Answer, Command, ElectionPolicy};
+use groups::SharedGroupStore;
+use image::rejected;
+use liveness::Sessions;
+use producers::ProducerIdBlock;
+use state_machine::MetadataStateMachine;
 use topics::uuid;
 
 /// The id of the metadata Raft group.
-pub(crate) const GROUP: u32 = 1;
+pub(crate) const METADATA_GROUP: u32 = 1;
 /// The id of the only log directory, as sent in a registration. A broker that found no logs on disk
 /// sends no directory.
-const LOGS: u128 = 1;
+const LOG_DIR_ID: u128 = 1;
 /// The initial and maximum backoff between attempts to reach the controller.
-const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(320)];
+const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(320)];
 
 /// A broker's handle to the control plane. Clones share the same state.
 #[derive(Clone)]
@@ -97,23 +97,23 @@ impl Deref for Control {
 pub(crate) struct Inner {
     host: Host,
     thread: Thread,
-    own: Own,
+    config: Own,
     members: Members,
     me: i32,
     raft: Raft,
     metadata: Metadata,
     /// The consumer group state replicated through the log.
-    book: Book,
+    group_store: SharedGroupStore,
     peers: Box<dyn Peers>,
-    plants: Plants,
+    bugs: Plants,
     /// A random id that identifies this boot.
     incarnation: u128,
     /// The broker epoch of this boot, or -1 before registration.
     epoch: AtomicI64,
     /// Whether this broker is shutting down.
-    leaves: AtomicBool,
+    shutting_down: AtomicBool,
     sessions: Mutex<Sessions>,
-    ids: tokio::sync::Mutex<Ids>,
+    producer_ids: tokio::sync::Mutex<ProducerIdBlock>,
 }
 
 /// Starts the metadata Raft group. The broker is not registered yet: call `Control::register`, then
@@ -125,32 +125,36 @@ pub(crate) async fn start(
     peers: Box<dyn Peers>,
 ) -> io::Result<Control> {
     let me = i32::try_from(members.me).unwrap_or(-1);
-    let hides_from = (!config.own.metadata_replication).then_some(me);
-    let metadata = Metadata::new(hides_from);
-    let book = Book::default();
-    let plants = Plants::of(host);
-    let applies = host.thread(config.raft.apply_thread.0);
+    let hide_followed_from = (!config.own.metadata_replication).then_some(me);
+    let metadata = Metadata::new(hide_followed_from);
+    let group_store = SharedGroupStore::default();
+    let bugs = Plants::of(host);
+    let apply_thread = host.thread(config.raft.apply_thread.0);
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
-        Box::new(Machine::new((metadata.clone(), book.clone()), applies.clone(), plants))
+        Box::new(MetadataStateMachine::new(
+            (metadata.clone(), group_store.clone()),
+            apply_thread.clone(),
+            bugs,
+        ))
     };
-    let raft = raft_driver::start(host, &config.raft, members, &[GROUP], machine).await?;
-    let mut draw = host.rng("incarnation", 0);
-    let incarnation = u128::from(draw.bits()) << 64 | u128::from(draw.bits());
+    let raft = raft_driver::start(host, &config.raft, members, &[METADATA_GROUP], machine).await?;
+    let mut rng = host.rng("incarnation", 0);
+    let incarnation = u128::from(rng.bits()) << 64 | u128::from(rng.bits());
     let inner = Inner {
         thread: host.thread("control"),
-        own: config.own.clone(),
+        config: config.own.clone(),
         members: members.clone(),
         me,
         raft,
         metadata,
-        book,
+        group_store,
         peers,
-        plants,
+        bugs,
         incarnation,
         epoch: AtomicI64::new(-1),
-        leaves: AtomicBool::new(false),
+        shutting_down: AtomicBool::new(false),
         sessions: Mutex::default(),
-        ids: tokio::sync::Mutex::default(),
+        producer_ids: tokio::sync::Mutex::default(),
         host: host.clone(),
     };
     Ok(Control { inner: Arc::new(inner) })
@@ -174,15 +178,15 @@ impl Inner {
 
     /// The id of the last known controller, or -1 if none is known.
     pub(crate) fn controller(&self) -> i32 {
-        match self.raft.leader(GROUP) {
+        match self.raft.leader(METADATA_GROUP) {
             0 => -1,
             leader => i32::try_from(leader).unwrap_or(-1),
         }
     }
 
     /// Whether this broker is the controller according to its local Raft state, which may be stale.
-    pub(crate) fn leads(&self) -> bool {
-        self.raft.leader(GROUP) == self.members.me
+    pub(crate) fn is_controller(&self) -> bool {
+        self.raft.leader(METADATA_GROUP) == self.members.me
     }
 
     fn is_member(&self, broker: i32) -> bool {
@@ -190,115 +194,122 @@ impl Inner {
     }
 
     /// The policy that this controller uses to elect partition leaders.
-    fn election(&self) -> Election {
-        match self.own.unclean_election {
-            _ if self.plants.unclean_elected => Election::Any,
-            true => Election::Unclean,
-            false => Election::Clean,
+    fn election_policy(&self) -> ElectionPolicy {
+        match self.config.unclean_election {
+            _ if self.bugs.unclean_elected => ElectionPolicy::Any,
+            true => ElectionPolicy::Unclean,
+            false => ElectionPolicy::Clean,
         }
     }
 
     /// The timeout of one request attempt. Several attempts fit into one session timeout.
-    fn patience(&self) -> Duration {
-        self.own.session_timeout / 3
+    fn request_timeout(&self) -> Duration {
+        self.config.session_timeout / 3
     }
 
-    async fn pause(&self) {
-        self.host.clock().sleep(PAUSES[1]).await;
+    async fn back_off(&self) {
+        self.host.clock().sleep(BACKOFF_RANGE[1]).await;
     }
 
     /// Proposes a command to the metadata Raft group and returns its result.
     async fn propose(&self, command: &Command) -> Answer {
-        self.propose_with(command, Bytes::new()).await
+        self.propose_with_payload(command, Bytes::new()).await
     }
 
     /// Like `propose`, but attaches a payload to the command.
-    async fn propose_with(&self, command: &Command, about: Bytes) -> Answer {
-        let outcome = self.raft.propose(GROUP, &command.encode(), about);
-        match self.host.clock().within(self.patience(), outcome).await {
+    async fn propose_with_payload(&self, command: &Command, payload: Bytes) -> Answer {
+        let outcome = self.raft.propose(METADATA_GROUP, &command.encode(), payload);
+        match self.host.clock().within(self.request_timeout(), outcome).await {
             Some(Ok(applied)) => Answer::decode(&applied.reply)
-                .unwrap_or_else(|| refused(ResponseError::UnknownServerError)),
+                .unwrap_or_else(|| rejected(ResponseError::UnknownServerError)),
             // The command was definitely not applied, so it can be retried on the new leader.
             Some(Err(ProposeError::NotLeader { .. } | ProposeError::Dropped)) => {
-                refused(ResponseError::NotController)
+                rejected(ResponseError::NotController)
             }
-            Some(Err(ProposeError::Stopped)) | None => refused(ResponseError::RequestTimedOut),
+            Some(Err(ProposeError::Stopped)) | None => rejected(ResponseError::RequestTimedOut),
         }
     }
 }
 
 impl Control {
     /// Sends a request to the controller, retrying until it responds.
-    async fn ask(&self, ask: Ask) -> Told {
-        self.ask_again(ask).await.0
+    async fn send_to_controller(&self, request: ControllerRequest) -> ControllerResponse {
+        self.send_with_retries(request).await.0
     }
 
     /// Sends a request to the controller, retrying until it responds. Also returns whether it was
     /// retried, in which case an earlier attempt may have taken effect.
-    async fn ask_again(&self, ask: Ask) -> (Told, bool) {
-        let mut pause = PAUSES[0];
-        let mut again = false;
+    async fn send_with_retries(&self, request: ControllerRequest) -> (ControllerResponse, bool) {
+        let mut backoff = BACKOFF_RANGE[0];
+        let mut retried = false;
         loop {
-            if let Some(told) = self.ask_once(ask.clone()).await {
-                return (told, again);
+            if let Some(response) = self.try_send(request.clone()).await {
+                return (response, retried);
             }
-            again = true;
-            self.host.clock().sleep(pause).await;
-            pause = (pause * 2).min(PAUSES[1]);
+            retried = true;
+            self.host.clock().sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_RANGE[1]);
         }
     }
 
     /// Returns the deadline for forwarding a client request with the given `timeout_ms`, or `None`
     /// if the request must not be forwarded.
-    fn until(&self, timeout_ms: i32) -> Option<Mono> {
+    fn forward_deadline(&self, timeout_ms: i32) -> Option<Mono> {
         let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let limit = limit.min(self.own.session_timeout);
+        let limit = limit.min(self.config.session_timeout);
         (!limit.is_zero()).then(|| self.host.now() + limit)
     }
 
     /// Forwards a request to the controller. Returns the response and whether the request was
     /// retried, or `None` if `deadline` passes first.
-    async fn forward(&self, ask: Ask, until: Mono) -> Option<(Told, bool)> {
-        let left = until.since(self.host.now());
-        self.host.clock().within(left, self.ask_again(ask)).await
+    async fn forward(
+        &self,
+        request: ControllerRequest,
+        deadline: Mono,
+    ) -> Option<(ControllerResponse, bool)> {
+        let remaining = deadline.since(self.host.now());
+        self.host.clock().within(remaining, self.send_with_retries(request)).await
     }
 
     /// Waits until this broker's metadata satisfies `predicate` or `deadline` passes.
-    async fn see(&self, until: Mono, so: impl Fn(&Image) -> bool) {
-        let left = until.since(self.host.now());
-        let seen = self.metadata.until(|image| so(image).then_some(()));
-        let _ = self.host.clock().within(left, seen).await;
+    async fn wait_for_metadata(&self, deadline: Mono, predicate: impl Fn(&Image) -> bool) {
+        let remaining = deadline.since(self.host.now());
+        let satisfied = self.metadata.wait_for(|image| predicate(image).then_some(()));
+        let _ = self.host.clock().within(remaining, satisfied).await;
     }
 
     /// Sends a request to the controller once. Returns `None` if no controller is known or the
     /// attempt must be retried, for example because the controller has changed.
-    async fn ask_once(&self, ask: Ask) -> Option<Told> {
-        let leader = self.raft.leader(GROUP);
-        let told = if leader == self.members.me {
-            self.serve(ask).await
+    async fn try_send(&self, request: ControllerRequest) -> Option<ControllerResponse> {
+        let leader = self.raft.leader(METADATA_GROUP);
+        let response = if leader == self.members.me {
+            self.serve(request).await
         } else {
-            let to = &self.members.get(leader)?.client_addr;
-            self.peers.ask(to, ask, self.patience()).await.ok()?
+            let addr = &self.members.get(leader)?.client_addr;
+            self.peers.send(addr, request, self.request_timeout()).await.ok()?
         };
-        (!told.is_no_answer()).then_some(told)
+        (!response.should_retry()).then_some(response)
     }
 
     /// Registers this boot and waits until the registration is applied locally, so that the image
     /// contains all earlier decisions. Waits indefinitely if there is no controller. `disk_empty`
     /// means that this boot found no log on its disk.
-    pub(crate) async fn register(&self, empty: bool) {
+    pub(crate) async fn register(&self, disk_empty: bool) {
         let request = BrokerRegistrationRequest::default()
             .with_broker_id(self.me.into())
             .with_incarnation_id(uuid(self.incarnation))
-            .with_log_dirs(if empty { Vec::new() } else { vec![uuid(LOGS)] });
+            .with_log_dirs(if disk_empty { Vec::new() } else { vec![uuid(LOG_DIR_ID)] });
         let epoch = loop {
-            match self.ask(Ask::Register(request.clone())).await {
-                Told::Registered(told) if told.error_code == 0 => break told.broker_epoch,
-                _ => self.pause().await,
+            match self.send_to_controller(ControllerRequest::Register(request.clone())).await {
+                ControllerResponse::Register(response) if response.error_code == 0 => {
+                    break response.broker_epoch;
+                }
+                _ => self.back_off().await,
             }
         };
-        let known = |image: &Image| image.brokers.get(&self.me).is_some_and(|b| b.epoch >= epoch);
-        self.metadata.until(|image| known(image).then_some(())).await;
+        let is_registered =
+            |image: &Image| image.brokers.get(&self.me).is_some_and(|b| b.epoch >= epoch);
+        self.metadata.wait_for(|image| is_registered(image).then_some(())).await;
         if self.inner.epoch.swap(epoch, Ordering::SeqCst) != epoch {
             self.host.emit(BrokerEvent::Registered { epoch });
         }
@@ -306,55 +317,56 @@ impl Control {
 
     /// Spawns the background tasks of a registered broker: heartbeats and the controller's liveness
     /// checks.
-    pub(crate) fn begin(&self, empty: bool) -> Vec<Task> {
+    pub(crate) fn spawn_tasks(&self, disk_empty: bool) -> Vec<Task> {
         vec![
-            self.thread.spawn("broker_heartbeats", live(self.clone(), empty)),
-            self.thread.spawn("controller_duty", duty::watch(self.clone())),
+            self.thread.spawn("broker_heartbeats", send_heartbeats(self.clone(), disk_empty)),
+            self.thread.spawn("controller_duty", liveness::monitor(self.clone())),
         ]
     }
 
     /// Requests a controlled shutdown: the controller fences this broker, so that leadership of its
     /// partitions moves before it exits. Sends nothing in a single-broker cluster. Waits
     /// indefinitely if there is no controller.
-    pub(crate) async fn leave(&self) {
-        self.leaves.store(true, Ordering::SeqCst);
+    pub(crate) async fn request_shutdown(&self) {
+        self.shutting_down.store(true, Ordering::SeqCst);
         if self.members.all.len() == 1 {
             return;
         }
-        let heartbeat = self.heartbeat().with_want_shut_down(true);
-        self.ask(Ask::Heartbeat(heartbeat)).await;
+        let heartbeat = self.heartbeat_request().with_want_shut_down(true);
+        self.send_to_controller(ControllerRequest::Heartbeat(heartbeat)).await;
     }
 
-    fn heartbeat(&self) -> BrokerHeartbeatRequest {
-        let read = self.metadata.with(|image| image.applied);
+    fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
+        let applied = self.metadata.with(|image| image.applied);
         BrokerHeartbeatRequest::default()
             .with_broker_id(self.me.into())
             .with_broker_epoch(self.epoch())
-            .with_current_metadata_offset(read as i64)
+            .with_current_metadata_offset(applied as i64)
     }
 }
 
 /// Sends heartbeats to the controller until the broker shuts down.
-async fn live(control: Control, empty: bool) {
+async fn send_heartbeats(control: Control, disk_empty: bool) {
     let stale = ResponseError::StaleBrokerEpoch.code();
     let mut next = Mono(0);
     loop {
         control.host.clock().sleep_until(next).await;
         // A heartbeat already in flight cannot unfence the broker, because its metadata offset
         // predates the fencing.
-        if control.leaves.load(Ordering::SeqCst) {
+        if control.shutting_down.load(Ordering::SeqCst) {
             return;
         }
-        next = control.host.now() + control.own.heartbeat_interval;
-        let ask = control.ask(Ask::Heartbeat(control.heartbeat()));
-        match control.host.clock().within(control.patience(), ask).await {
+        next = control.host.now() + control.config.heartbeat_interval;
+        let request =
+            control.send_to_controller(ControllerRequest::Heartbeat(control.heartbeat_request()));
+        match control.host.clock().within(control.request_timeout(), request).await {
             // The controller has another boot of this broker registered, or none. Register again.
-            Some(Told::Heartbeat(told)) if told.error_code == stale => {
-                let again = control.register(empty);
-                control.host.clock().within(control.own.session_timeout, again).await;
+            Some(ControllerResponse::Heartbeat(response)) if response.error_code == stale => {
+                let registration = control.register(disk_empty);
+                control.host.clock().within(control.config.session_timeout, registration).await;
             }
-            Some(Told::Heartbeat(told)) if told.is_fenced => {
-                next = next.min(control.host.now() + PAUSES[1]);
+            Some(ControllerResponse::Heartbeat(response)) if response.is_fenced => {
+                next = next.min(control.host.now() + BACKOFF_RANGE[1]);
             }
             Some(_) => {}
             None => next = control.host.now(),

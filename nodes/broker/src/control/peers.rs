@@ -27,60 +27,75 @@ pub(crate) const WATERMARK_TAG: i32 = 1000;
 
 /// A request that only the controller can serve.
 #[derive(Clone, Debug)]
-pub(crate) enum Ask {
+pub(crate) enum ControllerRequest {
     Register(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
-    Alter(AlterPartitionRequest),
-    Ids(AllocateProducerIdsRequest),
-    Create(CreateTopicsRequest),
-    Delete(DeleteTopicsRequest),
-    Extend(CreatePartitionsRequest),
-    Configure(IncrementalAlterConfigsRequest),
+    AlterPartition(AlterPartitionRequest),
+    AllocateProducerIds(AllocateProducerIdsRequest),
+    CreateTopics(CreateTopicsRequest),
+    DeleteTopics(DeleteTopicsRequest),
+    CreatePartitions(CreatePartitionsRequest),
+    AlterConfigs(IncrementalAlterConfigsRequest),
 }
 
 /// The controller's response to a [`ControllerRequest`].
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
-    Registered(BrokerRegistrationResponse),
+pub(crate) enum ControllerResponse {
+    Register(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
-    Altered(AlterPartitionResponse),
-    Ids(AllocateProducerIdsResponse),
-    Created(CreateTopicsResponse),
-    Deleted(DeleteTopicsResponse),
-    Extended(CreatePartitionsResponse),
-    Configured(IncrementalAlterConfigsResponse),
+    AlterPartition(AlterPartitionResponse),
+    AllocateProducerIds(AllocateProducerIdsResponse),
+    CreateTopics(CreateTopicsResponse),
+    DeleteTopics(DeleteTopicsResponse),
+    CreatePartitions(CreatePartitionsResponse),
+    AlterConfigs(IncrementalAlterConfigsResponse),
 }
 
-impl Told {
+impl ControllerResponse {
     /// Whether the request must be retried, because the responder was not the controller or the
     /// outcome is unknown. Executing a request twice is harmless.
-    pub(super) fn is_no_answer(&self) -> bool {
-        let again = |code: i16| {
+    pub(super) fn should_retry(&self) -> bool {
+        let is_retriable = |code: i16| {
             code == ResponseError::NotController.code()
                 || code == ResponseError::RequestTimedOut.code()
         };
         match self {
-            Told::Registered(told) => again(told.error_code),
-            Told::Heartbeat(told) => again(told.error_code),
-            Told::Altered(told) => {
-                let mut parts = told.topics.iter().flat_map(|topic| &topic.partitions);
-                again(told.error_code) || parts.any(|part| again(part.error_code))
+            ControllerResponse::Register(response) => is_retriable(response.error_code),
+            ControllerResponse::Heartbeat(response) => is_retriable(response.error_code),
+            ControllerResponse::AlterPartition(response) => {
+                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                is_retriable(response.error_code)
+                    || partitions.any(|partition| is_retriable(partition.error_code))
             }
-            Told::Ids(told) => again(told.error_code),
-            Told::Created(told) => told.topics.iter().any(|topic| again(topic.error_code)),
-            Told::Deleted(told) => told.responses.iter().any(|topic| again(topic.error_code)),
-            Told::Extended(told) => told.results.iter().any(|topic| again(topic.error_code)),
-            Told::Configured(told) => told.responses.iter().any(|of| again(of.error_code)),
+            ControllerResponse::AllocateProducerIds(response) => is_retriable(response.error_code),
+            ControllerResponse::CreateTopics(response) => {
+                response.topics.iter().any(|topic| is_retriable(topic.error_code))
+            }
+            ControllerResponse::DeleteTopics(response) => {
+                response.responses.iter().any(|topic| is_retriable(topic.error_code))
+            }
+            ControllerResponse::CreatePartitions(response) => {
+                response.results.iter().any(|topic| is_retriable(topic.error_code))
+            }
+            ControllerResponse::AlterConfigs(response) => {
+                response.responses.iter().any(|resource| is_retriable(resource.error_code))
+            }
         }
     }
 }
 
 /// A pending response from the controller.
-pub(crate) type Asking = Pin<Box<dyn Future<Output = io::Result<Told>> + Send>>;
+pub(crate) type ControllerResponseFuture =
+    Pin<Box<dyn Future<Output = io::Result<ControllerResponse>> + Send>>;
 
 /// The transport for controller requests to other brokers.
 pub(crate) trait Peers: Send + Sync {
     /// Sends a request to the broker at `to`. Fails if it does not respond within `timeout`, or
     /// responds with the wrong type.
-    fn ask(&self, to: &Addr, request: Ask, timeout: Duration) -> Asking;
+    fn send(
+        &self,
+        to: &Addr,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> ControllerResponseFuture;
 }

@@ -13,15 +13,15 @@ use kafka_protocol::messages::{
 };
 
 use super::Control;
-use super::peers::{Ask, Told};
+use super::peers::{ControllerRequest, ControllerResponse};
 use crate::event::BrokerEvent;
 
 /// The number of producer ids in a block.
-pub(super) const BLOCK: u32 = 1000;
+pub(super) const ID_BLOCK_SIZE: u32 = 1000;
 
 /// The unused part of a block of producer ids.
 #[derive(Debug, Default)]
-pub(super) struct Ids {
+pub(super) struct ProducerIdBlock {
     next: i64,
     end: i64,
 }
@@ -30,18 +30,20 @@ impl Control {
     /// Returns a producer id that has never been issued. Waits indefinitely if there is no
     /// controller.
     pub(crate) async fn producer_id(&self) -> i64 {
-        let mut ids = self.ids.lock().await;
+        let mut ids = self.producer_ids.lock().await;
         while ids.next >= ids.end {
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(self.me.into())
                 .with_broker_epoch(self.epoch());
-            match self.ask(Ask::Ids(request)).await {
-                Told::Ids(told) if told.error_code == 0 && told.producer_id_len > 0 => {
-                    ids.next = told.producer_id_start.0;
-                    ids.end = ids.next + i64::from(told.producer_id_len);
+            match self.send_to_controller(ControllerRequest::AllocateProducerIds(request)).await {
+                ControllerResponse::AllocateProducerIds(response)
+                    if response.error_code == 0 && response.producer_id_len > 0 =>
+                {
+                    ids.next = response.producer_id_start.0;
+                    ids.end = ids.next + i64::from(response.producer_id_len);
                 }
                 // This boot is not registered with the controller yet, or no longer is.
-                _ => self.pause().await,
+                _ => self.back_off().await,
             }
         }
         let producer = ids.next;
@@ -55,16 +57,17 @@ impl Control {
         &self,
         request: InitProducerIdRequest,
     ) -> InitProducerIdResponse {
-        let none =
+        let failure =
             InitProducerIdResponse::default().with_producer_id((-1).into()).with_producer_epoch(-1);
         if request.transactional_id.is_some() {
-            return none.with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code());
+            return failure
+                .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code());
         }
-        match self.host.clock().within(self.patience(), self.producer_id()).await {
+        match self.host.clock().within(self.request_timeout(), self.producer_id()).await {
             Some(producer) => InitProducerIdResponse::default()
                 .with_producer_id(producer.into())
                 .with_producer_epoch(0),
-            None => none.with_error_code(ResponseError::CoordinatorLoadInProgress.code()),
+            None => failure.with_error_code(ResponseError::CoordinatorLoadInProgress.code()),
         }
     }
 }

@@ -16,14 +16,14 @@ use kafka_protocol::messages::{
 };
 
 use super::Control;
-use super::command::{Answer, Command, MAX_NOTES};
-use super::peers::{Ask, Told, WATERMARK_TAG};
-use super::producers::BLOCK;
+use super::command::{Answer, Command, MAX_WATERMARKS};
+use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
+use super::producers::ID_BLOCK_SIZE;
 use crate::config::UncleanStop;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
-pub(super) fn code(answer: &Answer) -> i16 {
-    match answer {
+pub(super) fn error_code(outcome: &Answer) -> i16 {
+    match outcome {
         Answer::Refused { code } => *code,
         _ => ResponseError::UnknownServerError.code(),
     }
@@ -31,22 +31,38 @@ pub(super) fn code(answer: &Answer) -> i16 {
 
 /// Converts a topic UUID back to the internal topic id (the inverse of `topic_id`). Returns 0,
 /// which no topic has, if this cluster cannot have issued the UUID.
-fn number(id: u128) -> u64 {
+fn topic_id_from_uuid(id: u128) -> u64 {
     u64::try_from(id).unwrap_or(0)
 }
 
 impl Control {
     /// Serves a request that only the controller can handle.
-    pub(crate) async fn serve(&self, ask: Ask) -> Told {
-        match ask {
-            Ask::Register(request) => Told::Registered(self.serve_registration(request).await),
-            Ask::Heartbeat(request) => Told::Heartbeat(self.serve_heartbeat(request).await),
-            Ask::Alter(request) => Told::Altered(self.serve_alter(request).await),
-            Ask::Ids(request) => Told::Ids(self.serve_ids(request).await),
-            Ask::Create(request) => Told::Created(self.serve_create(request).await),
-            Ask::Delete(request) => Told::Deleted(self.serve_delete(request).await),
-            Ask::Extend(request) => Told::Extended(self.serve_extend(request).await),
-            Ask::Configure(request) => Told::Configured(self.serve_configure(request).await),
+    pub(crate) async fn serve(&self, controller_request: ControllerRequest) -> ControllerResponse {
+        match controller_request {
+            ControllerRequest::Register(request) => {
+                ControllerResponse::Register(self.serve_registration(request).await)
+            }
+            ControllerRequest::Heartbeat(request) => {
+                ControllerResponse::Heartbeat(self.serve_heartbeat(request).await)
+            }
+            ControllerRequest::AlterPartition(request) => {
+                ControllerResponse::AlterPartition(self.serve_alter(request).await)
+            }
+            ControllerRequest::AllocateProducerIds(request) => {
+                ControllerResponse::AllocateProducerIds(self.serve_ids(request).await)
+            }
+            ControllerRequest::CreateTopics(request) => {
+                ControllerResponse::CreateTopics(self.serve_create(request).await)
+            }
+            ControllerRequest::DeleteTopics(request) => {
+                ControllerResponse::DeleteTopics(self.serve_delete(request).await)
+            }
+            ControllerRequest::CreatePartitions(request) => {
+                ControllerResponse::CreatePartitions(self.serve_extend(request).await)
+            }
+            ControllerRequest::AlterConfigs(request) => {
+                ControllerResponse::AlterConfigs(self.serve_configure(request).await)
+            }
         }
     }
 
@@ -59,125 +75,134 @@ impl Control {
         if !self.is_member(broker) {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
-        let needs = match self.own.unclean_stop {
-            UncleanStop::Distrusted => u8::try_from(self.own.min_insync_replicas).unwrap_or(1),
+        let needs = match self.config.unclean_stop {
+            UncleanStop::Distrusted => u8::try_from(self.config.min_insync_replicas).unwrap_or(1),
             UncleanStop::Trusted => 0,
         };
-        if self.metadata.with(|image| image.needs != needs) {
+        if self.metadata.with(|image| image.strict_min_isr != needs) {
             match self.propose(&Command::Distrust { needs }).await {
                 Answer::Done { .. } => {}
-                other => return out.with_error_code(code(&other)),
+                other => return out.with_error_code(error_code(&other)),
             }
         }
         let command = Command::Register {
             broker,
             incarnation: request.incarnation_id.as_u128(),
-            election: self.election(),
-            keeps: self.plants.restart_keeps_epoch,
-            empty: request.log_dirs.is_empty() && !self.plants.emptied_in_sync,
+            election: self.election_policy(),
+            keeps: self.bugs.restart_keeps_epoch,
+            empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
         };
         match self.propose(&command).await {
             Answer::Registered { epoch } => {
-                self.sessions.lock().hear(broker, self.host.now());
+                self.sessions.lock().record_heartbeat(broker, self.host.now());
                 out.with_broker_epoch(epoch)
             }
-            other => out.with_error_code(code(&other)),
+            other => out.with_error_code(error_code(&other)),
         }
     }
 
     async fn serve_heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         let out = BrokerHeartbeatResponse::default().with_is_fenced(true);
-        let leads = self.leads();
-        self.sessions.lock().lead(leads);
-        if !leads {
+        let is_controller = self.is_controller();
+        self.sessions.lock().set_controller(is_controller);
+        if !is_controller {
             return out.with_error_code(ResponseError::NotController.code());
         }
         let id = request.broker_id.0;
         let epoch = request.broker_epoch;
-        let known = self.metadata.with(|image| image.brokers.get(&id).cloned());
-        let Some(broker) = known.filter(|broker| broker.epoch == epoch) else {
+        let registered = self.metadata.with(|image| image.brokers.get(&id).cloned());
+        let Some(broker) = registered.filter(|broker| broker.epoch == epoch) else {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
         };
-        self.sessions.lock().hear(id, self.host.now());
+        self.sessions.lock().record_heartbeat(id, self.host.now());
         if request.want_shut_down {
             return match self.fence(id, epoch).await {
                 Answer::Done { .. } => out.with_should_shut_down(true),
-                other => out.with_error_code(code(&other)),
+                other => out.with_error_code(error_code(&other)),
             };
         }
-        let caught_up = request.current_metadata_offset >= broker.since as i64;
+        let caught_up = request.current_metadata_offset >= broker.changed_at as i64;
         let out = out.with_is_caught_up(caught_up);
         if broker.fenced && caught_up && !request.want_fence {
             return match self.unfence(id, epoch).await {
                 Answer::Done { .. } => out.with_is_fenced(false),
-                other => out.with_error_code(code(&other)),
+                other => out.with_error_code(error_code(&other)),
             };
         }
         out.with_is_fenced(broker.fenced)
     }
 
     async fn serve_alter(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
-        let by = (request.broker_id.0, request.broker_epoch);
+        let requester = (request.broker_id.0, request.broker_epoch);
         let mut out = AlterPartitionResponse::default();
-        let noted = self.serve_notes(&request).await;
+        let watermark_error = self.serve_watermarks(&request).await;
         for topic in request.topics {
-            let mut told = TopicData::default().with_topic_id(topic.topic_id);
-            for wish in topic.partitions {
-                let index = wish.partition_index;
-                told.partitions.push(
-                    match wish.unknown_tagged_fields.contains_key(&WATERMARK_TAG) {
+            let mut topic_response = TopicData::default().with_topic_id(topic.topic_id);
+            for partition in topic.partitions {
+                let index = partition.partition_index;
+                topic_response.partitions.push(
+                    match partition.unknown_tagged_fields.contains_key(&WATERMARK_TAG) {
                         true => PartitionData::default()
                             .with_partition_index(index)
-                            .with_error_code(noted),
-                        false => self.serve_wish(by, number(topic.topic_id.as_u128()), wish).await,
+                            .with_error_code(watermark_error),
+                        false => {
+                            self.serve_isr_change(
+                                requester,
+                                topic_id_from_uuid(topic.topic_id.as_u128()),
+                                partition,
+                            )
+                            .await
+                        }
                     },
                 );
             }
-            out.topics.push(told);
+            out.topics.push(topic_response);
         }
         out
     }
 
     /// Appends all high watermarks in `request` to the metadata log. Returns the first error code,
     /// or 0 on success.
-    async fn serve_notes(&self, request: &AlterPartitionRequest) -> i16 {
+    async fn serve_watermarks(&self, request: &AlterPartitionRequest) -> i16 {
         let mut ends = Vec::new();
         for topic in &request.topics {
-            for wish in &topic.partitions {
-                let Some(end) = wish.unknown_tagged_fields.get(&WATERMARK_TAG) else { continue };
+            for partition_request in &topic.partitions {
+                let Some(end) = partition_request.unknown_tagged_fields.get(&WATERMARK_TAG) else {
+                    continue;
+                };
                 let end = end[..].try_into().map(i64::from_be_bytes).ok().filter(|end| *end >= 0);
-                match (u32::try_from(wish.partition_index), end) {
+                match (u32::try_from(partition_request.partition_index), end) {
                     (Ok(partition), Some(end)) => {
-                        ends.push((number(topic.topic_id.as_u128()), partition, end));
+                        ends.push((topic_id_from_uuid(topic.topic_id.as_u128()), partition, end));
                     }
                     _ => return ResponseError::InvalidRequest.code(),
                 }
             }
         }
-        for ends in ends.chunks(MAX_NOTES) {
+        for ends in ends.chunks(MAX_WATERMARKS) {
             match self.propose(&Command::Watermarks { ends: ends.to_vec() }).await {
                 Answer::Done { .. } => {}
-                other => return code(&other),
+                other => return error_code(&other),
             }
         }
         0
     }
 
-    async fn serve_wish(
+    async fn serve_isr_change(
         &self,
         (broker, epoch): (i32, i64),
         topic: u64,
         wish: PartitionRequest,
     ) -> PartitionData {
         let out = PartitionData::default().with_partition_index(wish.partition_index);
-        let refused = |error: ResponseError| out.clone().with_error_code(error.code());
+        let reject = |error: ResponseError| out.clone().with_error_code(error.code());
         let Ok(partition) = u32::try_from(wish.partition_index) else {
-            return refused(ResponseError::UnknownTopicOrPartition);
+            return reject(ResponseError::UnknownTopicOrPartition);
         };
-        let natural = wish.leader_epoch >= 0 && wish.partition_epoch >= 0 && epoch >= 0;
-        let members = wish.new_isr.iter().all(|replica| self.is_member(replica.0));
-        if !natural || !members || !self.is_member(broker) {
-            return refused(ResponseError::InvalidRequest);
+        let epochs_valid = wish.leader_epoch >= 0 && wish.partition_epoch >= 0 && epoch >= 0;
+        let all_are_members = wish.new_isr.iter().all(|replica| self.is_member(replica.0));
+        if !epochs_valid || !all_are_members || !self.is_member(broker) {
+            return reject(ResponseError::InvalidRequest);
         }
         let command = Command::Alter {
             topic,
@@ -194,7 +219,7 @@ impl Control {
                 .with_leader_epoch(leader_epoch)
                 .with_partition_epoch(partition_epoch)
                 .with_isr(isr.into_iter().map(Into::into).collect()),
-            other => out.with_error_code(code(&other)),
+            other => out.with_error_code(error_code(&other)),
         }
     }
 
@@ -205,19 +230,19 @@ impl Control {
         if !self.is_member(broker) || epoch < 0 {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
-        let leads = self.leads();
-        let begins = {
+        let is_controller = self.is_controller();
+        let is_first_allocation = {
             let mut sessions = self.sessions.lock();
-            sessions.lead(leads);
-            !std::mem::replace(&mut sessions.handed_out, leads)
+            sessions.set_controller(is_controller);
+            !std::mem::replace(&mut sessions.has_allocated_ids, is_controller)
         };
-        let afresh = self.plants.producer_id_reused && leads && begins;
-        let command = Command::Ids { broker, epoch, count: BLOCK, afresh };
+        let afresh = self.bugs.producer_id_reused && is_controller && is_first_allocation;
+        let command = Command::Ids { broker, epoch, count: ID_BLOCK_SIZE, afresh };
         match self.propose(&command).await {
             Answer::Ids { first } => {
-                out.with_producer_id_start(first.into()).with_producer_id_len(BLOCK as i32)
+                out.with_producer_id_start(first.into()).with_producer_id_len(ID_BLOCK_SIZE as i32)
             }
-            other => out.with_error_code(code(&other)),
+            other => out.with_error_code(error_code(&other)),
         }
     }
 }

@@ -13,26 +13,26 @@ use crate::coding::Coded;
 use crate::config::Own;
 
 /// Kafka's value for "no limit".
-const NONE: i64 = -1;
+const UNLIMITED: i64 = -1;
 
 /// Converts this broker's "no limit" (0) to Kafka's (-1).
-fn unless_zero(value: u64) -> i64 {
-    if value == 0 { NONE } else { value as i64 }
+fn zero_to_unlimited(value: u64) -> i64 {
+    if value == 0 { UNLIMITED } else { value as i64 }
 }
 
 /// The definition of a setting that a topic can override.
-pub(crate) struct Known {
+pub(crate) struct SettingSpec {
     /// The setting's key in the metadata log.
     key: u8,
     pub(crate) name: &'static str,
     /// Kafka's name for the broker setting that applies if the topic has no override.
-    pub(crate) of_broker: &'static str,
+    pub(crate) broker_name: &'static str,
     /// The inclusive range of valid values.
-    pub(crate) least: i64,
-    pub(crate) most: i64,
+    pub(crate) min: i64,
+    pub(crate) max: i64,
     /// Reads the broker-level value from the broker's configuration.
-    pub(crate) usual: fn(&Own) -> i64,
-    pub(crate) about: &'static str,
+    pub(crate) broker_value: fn(&Own) -> i64,
+    pub(crate) doc: &'static str,
 }
 
 macro_rules! known {
@@ -58,56 +58,56 @@ known! {
         2 "min.insync.replicas" "min.insync.replicas" 1..64
         |config| config.min_insync_replicas as i64;
     "The minimum number of bytes retained per partition; -1 retains everything."
-        3 "retention.bytes" "log.retention.bytes" NONE..(i64::MAX)
-        |config| unless_zero(config.retention_bytes.0);
+        3 "retention.bytes" "log.retention.bytes" UNLIMITED..(i64::MAX)
+        |config| zero_to_unlimited(config.retention_bytes.0);
     "The minimum time that records are retained, in ms; -1 retains them forever."
-        4 "retention.ms" "log.retention.ms" NONE..(i64::MAX)
-        |config| unless_zero(config.retention.as_millis() as u64);
+        4 "retention.ms" "log.retention.ms" UNLIMITED..(i64::MAX)
+        |config| zero_to_unlimited(config.retention.as_millis() as u64);
     "The size of a partition's segment files, in bytes."
         5 "segment.bytes" "log.segment.bytes" 4096..1_073_741_824
         |config| config.segment.0 as i64;
 }
 
 /// A Kafka setting that has the same value for every topic.
-pub(crate) struct Fixed {
+pub(crate) struct FixedSetting {
     pub(crate) name: &'static str,
     pub(crate) value: fn(&Own) -> &'static str,
     /// Whether the value is a list.
-    pub(crate) list: bool,
-    pub(crate) about: &'static str,
+    pub(crate) is_list: bool,
+    pub(crate) doc: &'static str,
 }
 
 /// All fixed settings, sorted by name.
-pub(crate) static FIXED: &[Fixed] = &[
-    Fixed {
+pub(crate) static FIXED_SETTINGS: &[FixedSetting] = &[
+    FixedSetting {
         name: "cleanup.policy",
         value: |_| "delete",
-        list: true,
-        about: "Old records are deleted; compaction is not supported.",
+        is_list: true,
+        doc: "Old records are deleted; compaction is not supported.",
     },
-    Fixed {
+    FixedSetting {
         name: "compression.type",
         value: |_| "producer",
-        list: false,
-        about: "Batches are stored with the producer's compression.",
+        is_list: false,
+        doc: "Batches are stored with the producer's compression.",
     },
-    Fixed {
+    FixedSetting {
         name: "message.timestamp.type",
         value: |_| "CreateTime",
-        list: false,
-        about: "Records keep the timestamp set by the producer.",
+        is_list: false,
+        doc: "Records keep the timestamp set by the producer.",
     },
-    Fixed {
+    FixedSetting {
         name: "preallocate",
         value: |_| "false",
-        list: false,
-        about: "Segment files are not preallocated; they grow as they are written.",
+        is_list: false,
+        doc: "Segment files are not preallocated; they grow as they are written.",
     },
-    Fixed {
+    FixedSetting {
         name: "unclean.leader.election.enable",
         value: |config| if config.unclean_election { "true" } else { "false" },
-        list: false,
-        about: "Whether an out-of-sync replica may become leader if no in-sync replica is available.",
+        is_list: false,
+        doc: "Whether an out-of-sync replica may become leader if no in-sync replica is available.",
     },
 ];
 
@@ -127,9 +127,11 @@ pub(super) const MAX_CHANGES: usize = 64;
 impl Settings {
     /// Returns the topic's override for the setting `name`, or else the broker's value from
     /// `config`.
-    pub(crate) fn in_force(&self, name: &str, own: &Own) -> i64 {
-        let known = KNOWN.iter().find(|known| known.name == name);
-        known.map_or(NONE, |known| known.of(self).unwrap_or_else(|| (known.usual)(own)))
+    pub(crate) fn effective_value(&self, name: &str, config: &Own) -> i64 {
+        let spec = KNOWN.iter().find(|spec| spec.name == name);
+        spec.map_or(UNLIMITED, |spec| {
+            spec.override_in(self).unwrap_or_else(|| (spec.broker_value)(config))
+        })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -137,20 +139,20 @@ impl Settings {
     }
 
     /// Returns the keys and values as hash input.
-    pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn hash_input(&self) -> impl Iterator<Item = u64> {
         self.by_key.iter().flat_map(|(key, value)| [u64::from(*key), *value as u64])
     }
 
     /// Whether `changes` are already in effect.
-    pub(super) fn has(&self, changes: &[Change]) -> bool {
-        let wanted = |(_, has, bits): &Change| has.then_some(*bits as i64);
+    pub(super) fn already_reflects(&self, changes: &[Change]) -> bool {
+        let wanted = |(_, is_set, bits): &Change| is_set.then_some(*bits as i64);
         changes.iter().all(|change| self.by_key.get(&change.0).copied() == wanted(change))
     }
 
     /// Applies `changes` to the overrides.
-    pub(super) fn change(&mut self, changes: &[Change]) {
-        for (key, has, bits) in changes {
-            match has {
+    pub(super) fn apply(&mut self, changes: &[Change]) {
+        for (key, is_set, bits) in changes {
+            match is_set {
                 true => self.by_key.insert(*key, *bits as i64),
                 false => self.by_key.remove(key),
             };
@@ -180,54 +182,62 @@ impl Coded for Settings {
 
 /// A requested operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wish<'a> {
+pub(crate) enum ConfigOp<'a> {
     /// Sets the value.
     Set(&'a str),
     /// Removes the override, so that the broker's value applies.
     Reset,
     /// Adds an item to a list value (`Subtract` removes one).
-    Join(&'a str),
-    Leave(&'a str),
+    Append(&'a str),
+    Subtract(&'a str),
 }
 
 /// Validates an operation and converts it to a change. Returns `None` if a fixed setting already
 /// has the requested value, and an error message if the operation is invalid.
-pub(crate) fn change(name: &str, wish: Wish<'_>, own: &Own) -> Result<Option<Change>, String> {
-    if let Some(known) = KNOWN.iter().find(|known| known.name == name) {
-        return match wish {
-            Wish::Set(text) => known.parse(text).map(|value| Some((known.key, true, value as u64))),
-            Wish::Reset => Ok(Some((known.key, false, 0))),
-            Wish::Join(_) | Wish::Leave(_) => Err(format!("{name} is a number, not a list")),
+pub(crate) fn parse_change(
+    name: &str,
+    op: ConfigOp<'_>,
+    config: &Own,
+) -> Result<Option<Change>, String> {
+    if let Some(spec) = KNOWN.iter().find(|spec| spec.name == name) {
+        return match op {
+            ConfigOp::Set(text) => {
+                spec.parse(text).map(|value| Some((spec.key, true, value as u64)))
+            }
+            ConfigOp::Reset => Ok(Some((spec.key, false, 0))),
+            ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
+                Err(format!("{name} is a number, not a list"))
+            }
         };
     }
-    let fixed = FIXED.iter().find(|fixed| fixed.name == name);
+    let fixed = FIXED_SETTINGS.iter().find(|fixed| fixed.name == name);
     let fixed = fixed.ok_or_else(|| format!("unknown topic setting {name}"))?;
-    let value = (fixed.value)(own);
-    match wish {
-        Wish::Reset => Ok(None),
-        Wish::Set(text) if text.trim() == value => Ok(None),
-        Wish::Join(text) if fixed.list && text.trim() == value => Ok(None),
-        Wish::Join(_) | Wish::Leave(_) if !fixed.list => Err(format!("{name} is not a list")),
+    let value = (fixed.value)(config);
+    match op {
+        ConfigOp::Reset => Ok(None),
+        ConfigOp::Set(text) if text.trim() == value => Ok(None),
+        ConfigOp::Append(text) if fixed.is_list && text.trim() == value => Ok(None),
+        ConfigOp::Append(_) | ConfigOp::Subtract(_) if !fixed.is_list => {
+            Err(format!("{name} is not a list"))
+        }
         _ => Err(format!("{name} is fixed at `{value}` for all topics")),
     }
 }
 
-impl Known {
+impl SettingSpec {
     fn parse(&self, text: &str) -> Result<i64, String> {
-        let Known { name, least, most, .. } = self;
+        let SettingSpec { name, min, max, .. } = self;
         let value = text.trim().parse::<i64>();
         let value = value.map_err(|_| format!("{name} must be an integer, got `{text}`"))?;
-        match (*least..=*most).contains(&value) {
+        match (*min..=*max).contains(&value) {
             true => Ok(value),
-            false if *most == i64::MAX => {
-                Err(format!("{name} must be at least {least}, got {value}"))
-            }
-            false => Err(format!("{name} must be between {least} and {most}, got {value}")),
+            false if *max == i64::MAX => Err(format!("{name} must be at least {min}, got {value}")),
+            false => Err(format!("{name} must be between {min} and {max}, got {value}")),
         }
     }
 
     /// Returns the topic's override for this setting, if any.
-    pub(crate) fn of(&self, settings: &Settings) -> Option<i64> {
+    pub(crate) fn override_in(&self, settings: &Settings) -> Option<i64> {
         settings.by_key.get(&self.key).copied()
     }
 }
@@ -237,53 +247,53 @@ mod tests {
     use super::*;
 
     fn set(name: &str, value: &str) -> Result<Option<Change>, String> {
-        change(name, Wish::Set(value), &Own::default())
+        parse_change(name, ConfigOp::Set(value), &Own::default())
     }
 
     #[test]
     fn numeric_values_are_range_checked() {
         assert_eq!(set("retention.ms", "-1"), Ok(Some((4, true, u64::MAX))));
         assert_eq!(set("min.insync.replicas", " 2 "), Ok(Some((2, true, 2))));
-        let refused = [
+        let invalid = [
             ("retention.ms", "-2", "must be at least -1, got -2"),
             ("segment.bytes", "4095", "must be between 4096 and 1073741824, got 4095"),
             ("max.message.bytes", "1MB", "must be an integer, got `1MB`"),
             ("retention.hours", "1", "unknown topic setting retention.hours"),
         ];
-        for (name, value, words) in refused {
+        for (name, value, expected) in invalid {
             let why = set(name, value).unwrap_err();
-            assert!(why.contains(words), "{why}");
+            assert!(why.contains(expected), "{why}");
         }
     }
 
     #[test]
     fn fixed_settings_accept_only_their_fixed_value() {
-        for fixed in FIXED {
+        for fixed in FIXED_SETTINGS {
             assert_eq!(set(fixed.name, (fixed.value)(&Own::default())), Ok(None));
-            assert_eq!(change(fixed.name, Wish::Reset, &Own::default()), Ok(None));
+            assert_eq!(parse_change(fixed.name, ConfigOp::Reset, &Own::default()), Ok(None));
         }
         for value in ["compact", "compact,delete"] {
             let why = set("cleanup.policy", value).unwrap_err();
             assert_eq!(why, "cleanup.policy is fixed at `delete` for all topics");
         }
-        let own = Own::default();
-        assert_eq!(change("cleanup.policy", Wish::Join("delete"), &own), Ok(None));
-        assert!(change("cleanup.policy", Wish::Leave("delete"), &own).is_err());
-        for wish in [Wish::Join("1"), Wish::Leave("1")] {
-            assert!(change("retention.ms", wish, &own).unwrap_err().ends_with("not a list"));
-            assert!(change("preallocate", wish, &own).unwrap_err().ends_with("not a list"));
+        let config = Own::default();
+        assert_eq!(parse_change("cleanup.policy", ConfigOp::Append("delete"), &config), Ok(None));
+        assert!(parse_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err());
+        for op in [ConfigOp::Append("1"), ConfigOp::Subtract("1")] {
+            assert!(parse_change("retention.ms", op, &config).unwrap_err().ends_with("not a list"));
+            assert!(parse_change("preallocate", op, &config).unwrap_err().ends_with("not a list"));
         }
     }
 
     #[test]
     fn topic_override_takes_precedence_over_broker_value() {
-        let own = Own::default();
+        let config = Own::default();
         let mut settings = Settings::default();
         let name = "max.message.bytes";
-        let usual = own.message_max.0 as i64;
-        assert_eq!(settings.in_force(name, &own), usual);
-        settings.change(&[(1, true, 5000), (200, true, 7)]);
-        assert_eq!(settings.in_force(name, &own), 5000);
+        let broker_value = config.message_max.0 as i64;
+        assert_eq!(settings.effective_value(name, &config), broker_value);
+        settings.apply(&[(1, true, 5000), (200, true, 7)]);
+        assert_eq!(settings.effective_value(name, &config), 5000);
         let mut bytes = Vec::new();
         settings.put(&mut bytes);
         assert_eq!(
@@ -291,7 +301,7 @@ mod tests {
             Some(settings.clone()),
             "unknown keys round-trip too"
         );
-        settings.change(&[(1, false, 0)]);
-        assert_eq!(settings.in_force(name, &own), usual);
+        settings.apply(&[(1, false, 0)]);
+        assert_eq!(settings.effective_value(name, &config), broker_value);
     }
 }

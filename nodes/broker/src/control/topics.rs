@@ -28,36 +28,36 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
-use super::command::{Answer, Command, MAX_NAME, MAX_PLAIN};
+use super::command::{Answer, Command, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS};
 use super::image::{Image, PartitionState, Topic};
-use super::peers::{Ask, Told};
-use super::serve::code;
-use super::settings::{self, Settings, Wish};
+use super::peers::{ControllerRequest, ControllerResponse};
+use super::serve::error_code;
+use super::settings::{self, ConfigOp, Settings};
 use crate::wire::{text, topic_name};
 
 /// The maximum number of partitions per topic.
-pub(crate) const MAX_PER_TOPIC: u32 = 1000;
+pub(crate) const MAX_TOPIC_PARTITIONS: u32 = 1000;
 /// The maximum number of partitions across all topics.
 pub(crate) const MAX_PARTITIONS: u32 = 10_000;
 /// The maximum time that a Metadata request waits for the leaders of an automatically created
 /// topic.
-const CREATION: Duration = Duration::from_secs(1);
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The cluster id reported to clients.
-const CLUSTER: &str = "wavetank";
+const CLUSTER_ID: &str = "wavetank";
 /// The value of the authorised operations fields when they are not reported.
 const UNKNOWN_OPERATIONS: i32 = i32::MIN;
 
 /// Whether `name` is a valid topic name.
-pub(crate) fn is_name(name: &str) -> bool {
-    let letter = |b: u8| b.is_ascii_alphanumeric() || b".-_".contains(&b);
+pub(crate) fn is_valid_topic_name(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b".-_".contains(&b);
     let dots = name == "." || name == "..";
-    (1..=MAX_NAME).contains(&name.len()) && !dots && name.bytes().all(letter)
+    (1..=MAX_TOPIC_NAME_LEN).contains(&name.len()) && !dots && name.bytes().all(is_allowed)
 }
 
 /// Converts a number to the UUID type of Kafka's messages.
 pub(super) fn uuid<T: TryFrom<Vec<u8>>>(number: u128) -> T {
-    let made = T::try_from(number.to_be_bytes().to_vec());
-    made.unwrap_or_else(|_| unreachable!("any 16 bytes form a valid UUID"))
+    let converted = T::try_from(number.to_be_bytes().to_vec());
+    converted.unwrap_or_else(|_| unreachable!("any 16 bytes form a valid UUID"))
 }
 
 /// Returns a topic's UUID in Kafka's messages: the index of the log entry that created it.
@@ -76,62 +76,66 @@ fn brokers(ids: &[i32]) -> Vec<BrokerId> {
 
 impl Control {
     /// Handles a Metadata request.
-    pub(crate) async fn metadata_of(
+    pub(crate) async fn handle_metadata(
         &self,
         request: MetadataRequest,
         version: i16,
     ) -> MetadataResponse {
-        let until = self.host.now() + CREATION;
-        let wanted = match request.topics {
+        let deadline = self.host.now() + AUTO_CREATE_TIMEOUT;
+        let requested = match request.topics {
             // Before version 1, an empty list was the only way to request all topics.
             Some(topics) if version > 0 || !topics.is_empty() => Some(topics),
             _ => None,
         };
-        let creates = self.own.auto_create && request.allow_auto_topic_creation;
-        let topics = match wanted {
+        let auto_create = self.config.auto_create && request.allow_auto_topic_creation;
+        let topics = match requested {
             None => {
-                let image = self.metadata.whole();
-                image.topics.iter().map(|(name, topic)| tell(&image, name, topic)).collect()
+                let image = self.metadata.full_image();
+                image
+                    .topics
+                    .iter()
+                    .map(|(name, topic)| describe_topic(&image, name, topic))
+                    .collect()
             }
-            Some(wanted) => {
+            Some(requested) => {
                 // List each topic once even if the request repeats it. Otherwise the response could
                 // be many times larger than the request.
                 let mut topics = Vec::new();
-                let mut said = BTreeSet::new();
-                for topic in wanted.into_iter().filter(|t| said.insert(t.name.clone())) {
-                    topics.push(self.one_topic(topic, creates, until).await);
+                let mut seen_names = BTreeSet::new();
+                for topic in requested.into_iter().filter(|t| seen_names.insert(t.name.clone())) {
+                    topics.push(self.topic_metadata(topic, auto_create, deadline).await);
                 }
                 topics
             }
         };
-        let brokers = self.living().into_iter().map(|(id, host, port)| {
+        let brokers = self.live_brokers().into_iter().map(|(id, host, port)| {
             MetadataResponseBroker::default().with_node_id(id).with_host(host).with_port(port)
         });
         MetadataResponse::default()
             .with_brokers(brokers.collect())
-            .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER)))
-            .with_controller_id(self.told_controller().into())
+            .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
+            .with_controller_id(self.advertised_controller().into())
             .with_topics(topics)
             .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
     }
 
     /// Returns the id, host and client port of each live broker. Always includes this broker.
-    fn living(&self) -> Vec<(BrokerId, StrBytes, i32)> {
-        let image = self.metadata.whole();
+    fn live_brokers(&self) -> Vec<(BrokerId, StrBytes, i32)> {
+        let image = self.metadata.full_image();
         let all = self.members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
-        let living = all.filter(|(id, _)| image.lives(*id) || *id == self.me);
-        let placed = living.map(|(id, addr)| (id, host_and_port(addr)));
-        placed.map(|(id, (host, port))| (BrokerId(id), host, port)).collect()
+        let live = all.filter(|(id, _)| image.is_alive(*id) || *id == self.me);
+        let endpoints = live.map(|(id, addr)| (id, host_and_port(addr)));
+        endpoints.map(|(id, (host, port))| (BrokerId(id), host, port)).collect()
     }
 
     /// Handles DescribeCluster. There is no authorisation, so authorised operations are not
     /// reported.
     pub(crate) fn describe_cluster(&self, _: DescribeClusterRequest) -> DescribeClusterResponse {
-        let brokers = self.living().into_iter().map(|(id, host, port)| {
+        let brokers = self.live_brokers().into_iter().map(|(id, host, port)| {
             DescribeClusterBroker::default().with_broker_id(id).with_host(host).with_port(port)
         });
         DescribeClusterResponse::default()
-            .with_cluster_id(StrBytes::from_static_str(CLUSTER))
+            .with_cluster_id(StrBytes::from_static_str(CLUSTER_ID))
             .with_controller_id(self.controller().into())
             .with_brokers(brokers.collect())
             .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
@@ -140,9 +144,9 @@ impl Control {
     /// Returns the controller id to report to clients. Any broker forwards controller requests, so
     /// this broker reports itself if the controller is unknown or fenced. Otherwise librdkafka
     /// would wait for a minute.
-    fn told_controller(&self) -> i32 {
+    fn advertised_controller(&self) -> i32 {
         let controller = self.controller();
-        if self.metadata.with(|image| image.lives(controller)) { controller } else { self.me }
+        if self.metadata.with(|image| image.is_alive(controller)) { controller } else { self.me }
     }
 
     /// Returns the host and port on which clients reach `broker`.
@@ -153,59 +157,63 @@ impl Control {
 
     /// Returns the metadata of one topic, requested by name or id. Creates the topic first if it is
     /// missing and `auto_create` is set.
-    async fn one_topic(
+    async fn topic_metadata(
         &self,
-        wanted: MetadataRequestTopic,
-        creates: bool,
-        until: Mono,
+        requested: MetadataRequestTopic,
+        auto_create: bool,
+        deadline: Mono,
     ) -> MetadataResponseTopic {
-        let unknown = |error: ResponseError| {
+        let error_response = |error: ResponseError| {
             MetadataResponseTopic::default()
                 .with_error_code(error.code())
-                .with_name(wanted.name.clone())
-                .with_topic_id(wanted.topic_id)
+                .with_name(requested.name.clone())
+                .with_topic_id(requested.topic_id)
                 .with_topic_authorized_operations(UNKNOWN_OPERATIONS)
         };
-        let image = self.metadata.whole();
-        let Some(name) = wanted.name.as_deref() else {
-            let name = image.name(wanted.topic_id.as_u128() as u64);
-            let known = name.and_then(|name| image.topics.get_key_value(name));
-            return match known {
-                Some((name, topic)) => tell(&image, name, topic),
-                None => unknown(ResponseError::UnknownTopicId),
+        let image = self.metadata.full_image();
+        let Some(name) = requested.name.as_deref() else {
+            let name = image.topic_name(requested.topic_id.as_u128() as u64);
+            let existing = name.and_then(|name| image.topics.get_key_value(name));
+            return match existing {
+                Some((name, topic)) => describe_topic(&image, name, topic),
+                None => error_response(ResponseError::UnknownTopicId),
             };
         };
         if let Some((name, topic)) = image.topics.get_key_value(&**name) {
-            return tell(&image, name, topic);
+            return describe_topic(&image, name, topic);
         }
-        if !is_name(name) {
-            return unknown(ResponseError::InvalidTopicException);
+        if !is_valid_topic_name(name) {
+            return error_response(ResponseError::InvalidTopicException);
         }
-        if !creates {
-            return unknown(ResponseError::UnknownTopicOrPartition);
+        if !auto_create {
+            return error_response(ResponseError::UnknownTopicOrPartition);
         }
-        let left = until.since(self.host.now());
+        let remaining = deadline.since(self.host.now());
         let created = async {
-            self.somebody().await;
-            let made = self.create_topic(name, -1, -1).await;
-            let exists = made == Err(ResponseError::TopicAlreadyExists.code());
-            if let Some(code) = made.err().filter(|_| !exists) {
-                return unknown(ResponseError::UnknownTopicOrPartition).with_error_code(code);
+            self.wait_for_live_broker().await;
+            let outcome = self.create_topic(name, -1, -1).await;
+            let exists = outcome == Err(ResponseError::TopicAlreadyExists.code());
+            if let Some(code) = outcome.err().filter(|_| !exists) {
+                return error_response(ResponseError::UnknownTopicOrPartition)
+                    .with_error_code(code);
             }
-            let there = |image: &Image| {
-                image.topics.get_key_value(&**name).map(|(name, topic)| tell(image, name, topic))
+            let find_topic = |image: &Image| {
+                image
+                    .topics
+                    .get_key_value(&**name)
+                    .map(|(name, topic)| describe_topic(image, name, topic))
             };
-            self.metadata.until(there).await
+            self.metadata.wait_for(find_topic).await
         };
-        let told = self.host.clock().within(left, created).await;
-        told.unwrap_or_else(|| unknown(ResponseError::LeaderNotAvailable))
+        let response = self.host.clock().within(remaining, created).await;
+        response.unwrap_or_else(|| error_response(ResponseError::LeaderNotAvailable))
     }
 
     /// Waits until some broker is unfenced and so can lead a partition. After startup, brokers
     /// receive requests before they are registered.
-    async fn somebody(&self) {
-        let lives = |image: &Image| image.brokers.values().any(|broker| !broker.fenced);
-        self.metadata.until(|image| lives(image).then_some(())).await;
+    async fn wait_for_live_broker(&self) {
+        let any_alive = |image: &Image| image.brokers.values().any(|broker| !broker.fenced);
+        self.metadata.wait_for(|image| any_alive(image).then_some(())).await;
     }
 
     /// Creates a topic through the controller. Pass -1 for `partitions` or `replication` to use the
@@ -222,10 +230,12 @@ impl Control {
             .with_num_partitions(partitions)
             .with_replication_factor(replication);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(0);
-        let Told::Created(told) = self.ask(Ask::Create(request)).await else {
+        let ControllerResponse::CreateTopics(response) =
+            self.send_to_controller(ControllerRequest::CreateTopics(request)).await
+        else {
             return Err(ResponseError::UnknownServerError.code());
         };
-        match told.topics.first().map_or(0, |topic| topic.error_code) {
+        match response.topics.first().map_or(0, |topic| topic.error_code) {
             0 => Ok(()),
             code => Err(code),
         }
@@ -234,74 +244,82 @@ impl Control {
     /// Handles CreateTopics. A request without a positive timeout is not forwarded to the
     /// controller.
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        let Some(until) = self.until(request.timeout_ms) else {
+        let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
             return self.serve_create(request).await;
         };
-        let left = until.since(self.host.now());
-        let _ = self.host.clock().within(left, self.somebody()).await;
-        let forwarded = Ask::Create(request.clone().with_timeout_ms(0));
-        let Some((Told::Created(told), _)) = self.forward(forwarded, until).await else {
-            return refuse_all(request, ResponseError::RequestTimedOut);
+        let remaining = deadline.since(self.host.now());
+        let _ = self.host.clock().within(remaining, self.wait_for_live_broker()).await;
+        let forwarded = ControllerRequest::CreateTopics(request.clone().with_timeout_ms(0));
+        let Some((ControllerResponse::CreateTopics(response), _)) =
+            self.forward(forwarded, deadline).await
+        else {
+            return reject_all(request, ResponseError::RequestTimedOut);
         };
         if !request.validate_only {
             // Wait for the new topics, so that the next request to this broker sees them.
-            let made = told.topics.iter().filter(|topic| topic.error_code == 0);
-            let names: Vec<&str> = made.map(|topic| topic.name.as_str()).collect();
-            self.see(until, |image| names.iter().all(|name| image.topics.contains_key(*name)))
-                .await;
+            let created = response.topics.iter().filter(|topic| topic.error_code == 0);
+            let names: Vec<&str> = created.map(|topic| topic.name.as_str()).collect();
+            self.wait_for_metadata(deadline, |image| {
+                names.iter().all(|name| image.topics.contains_key(*name))
+            })
+            .await;
         }
-        told
+        response
     }
 
     /// Creates topics, if this broker is the controller.
     pub(super) async fn serve_create(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        if !self.leads() {
-            return refuse_all(request, ResponseError::NotController);
+        if !self.is_controller() {
+            return reject_all(request, ResponseError::NotController);
         }
         let mut out = CreateTopicsResponse::default();
         for topic in request.topics {
-            let told = self.serve_one(topic, request.validate_only).await;
-            out.topics.push(told);
+            let response = self.serve_create_one(topic, request.validate_only).await;
+            out.topics.push(response);
         }
         out
     }
 
     /// Parses the setting overrides requested for a new topic.
-    fn settings_of(&self, wanted: &CreatableTopic) -> Result<Settings, String> {
+    fn parse_overrides(&self, requested: &CreatableTopic) -> Result<Settings, String> {
         let mut settings = Settings::default();
-        for config in &wanted.configs {
-            let wish = config.value.as_deref().map_or(Wish::Reset, Wish::Set);
-            let change = settings::change(&config.name, wish, &self.own)?;
-            settings.change(change.as_slice());
+        for config in &requested.configs {
+            let op = config.value.as_deref().map_or(ConfigOp::Reset, ConfigOp::Set);
+            let change = settings::parse_change(&config.name, op, &self.config)?;
+            settings.apply(change.as_slice());
         }
         Ok(settings)
     }
 
-    async fn serve_one(&self, wanted: CreatableTopic, validate_only: bool) -> CreatableTopicResult {
-        let out = CreatableTopicResult::default().with_name(wanted.name.clone());
+    async fn serve_create_one(
+        &self,
+        requested: CreatableTopic,
+        validate_only: bool,
+    ) -> CreatableTopicResult {
+        let out = CreatableTopicResult::default().with_name(requested.name.clone());
         let hosts = self.members.all.len() as u64;
-        let refused = |code: i16| {
-            let why = StrBytes::from_string(explain(code, &wanted, hosts));
+        let reject = |code: i16| {
+            let why = StrBytes::from_string(create_error_message(code, &requested, hosts));
             out.clone().with_error_code(code).with_error_message(Some(why))
         };
-        let partitions = match wanted.num_partitions {
-            -1 => self.own.num_partitions as u32,
+        let partitions = match requested.num_partitions {
+            -1 => self.config.num_partitions as u32,
             n => n.max(0) as u32,
         };
-        let replication = match wanted.replication_factor {
-            -1 => self.own.replication_factor.min(hosts) as u8,
+        let replication = match requested.replication_factor {
+            -1 => self.config.replication_factor.min(hosts) as u8,
             n => u8::try_from(n).unwrap_or(0),
         };
-        let name: Arc<str> = (&**wanted.name).into();
+        let name: Arc<str> = (&**requested.name).into();
         let hosts: u8 = hosts as u8;
-        let may = |image: &Image| image.may_create(&name, hosts, (partitions, replication));
-        if let Err(error) = self.metadata.with(may) {
-            return refused(error.code());
+        let check = |image: &Image| image.check_create(&name, hosts, (partitions, replication));
+        if let Err(error) = self.metadata.with(check) {
+            return reject(error.code());
         }
-        if !wanted.assignments.is_empty() {
-            return refused(ResponseError::InvalidReplicaAssignment.code());
+        if !requested.assignments.is_empty() {
+            return reject(ResponseError::InvalidReplicaAssignment.code());
         }
-        let settings = match self.settings_of(&wanted) {
+        let settings = match self.parse_overrides(&requested) {
             Ok(settings) => settings,
             Err(why) => {
                 let why = Some(StrBytes::from_string(why));
@@ -314,45 +332,47 @@ impl Control {
         if validate_only {
             return out;
         }
-        let command = match settings.is_empty() && partitions <= MAX_PLAIN {
+        let command = match settings.is_empty() && partitions <= MAX_V1_PARTITIONS {
             true => Command::Create { hosts, partitions, replication, name },
             false => Command::CreateWith { hosts, partitions, replication, settings, name },
         };
         match self.propose(&command).await {
             Answer::Created { topic } => out.with_topic_id(topic_id(topic)),
-            other => refused(code(&other)),
+            other => reject(error_code(&other)),
         }
     }
 }
 
-fn refuse_all(request: CreateTopicsRequest, error: ResponseError) -> CreateTopicsResponse {
-    let refused = request.topics.into_iter().map(|topic| {
-        let why = StrBytes::from_string(explain(error.code(), &topic, 0));
+fn reject_all(request: CreateTopicsRequest, error: ResponseError) -> CreateTopicsResponse {
+    let rejected = request.topics.into_iter().map(|topic| {
+        let why = StrBytes::from_string(create_error_message(error.code(), &topic, 0));
         CreatableTopicResult::default()
             .with_name(topic.name)
             .with_error_code(error.code())
             .with_error_message(Some(why))
     });
-    CreateTopicsResponse::default().with_topics(refused.collect())
+    CreateTopicsResponse::default().with_topics(rejected.collect())
 }
 
 /// Returns the error message for a failed topic creation in a cluster of `brokers` brokers.
-fn explain(code: i16, wanted: &CreatableTopic, brokers: u64) -> String {
-    let name = &**wanted.name;
-    let copies = wanted.replication_factor;
+fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> String {
+    let name = &**requested.name;
+    let replication_factor = requested.replication_factor;
     match ResponseError::try_from_code(code) {
         Some(ResponseError::InvalidTopicException) => {
             format!(
-                "invalid topic name `{name}`: use 1 to {MAX_NAME} letters, digits, `.`, `_` or `-`"
+                "invalid topic name `{name}`: use 1 to {MAX_TOPIC_NAME_LEN} letters, digits, `.`, `_` or `-`"
             )
         }
         Some(ResponseError::TopicAlreadyExists) => format!("the topic `{name}` already exists"),
         Some(ResponseError::InvalidPartitions) => format!(
-            "a topic must have 1 to {MAX_PER_TOPIC} partitions, with at most {MAX_PARTITIONS} \
+            "a topic must have 1 to {MAX_TOPIC_PARTITIONS} partitions, with at most {MAX_PARTITIONS} \
              across all topics"
         ),
-        Some(ResponseError::InvalidReplicationFactor) if copies > 0 => {
-            format!("replication factor {copies} exceeds the number of brokers ({brokers})")
+        Some(ResponseError::InvalidReplicationFactor) if replication_factor > 0 => {
+            format!(
+                "replication factor {replication_factor} exceeds the number of brokers ({brokers})"
+            )
         }
         Some(ResponseError::InvalidReplicationFactor) => {
             "the replication factor must be at least 1".into()
@@ -372,18 +392,18 @@ fn explain(code: i16, wanted: &CreatableTopic, brokers: u64) -> String {
 }
 
 /// Builds a topic's entry in a Metadata response.
-fn tell(image: &Image, name: &str, topic: &Topic) -> MetadataResponseTopic {
-    let partition = |(number, state): (usize, &Arc<PartitionState>)| {
+fn describe_topic(image: &Image, name: &str, topic: &Topic) -> MetadataResponseTopic {
+    let partition = |(index, state): (usize, &Arc<PartitionState>)| {
         let error = if state.leader < 0 { ResponseError::LeaderNotAvailable.code() } else { 0 };
-        let gone = state.replicas.iter().copied().filter(|replica| !image.lives(*replica));
+        let offline = state.replicas.iter().copied().filter(|replica| !image.is_alive(*replica));
         MetadataResponsePartition::default()
             .with_error_code(error)
-            .with_partition_index(number as i32)
+            .with_partition_index(index as i32)
             .with_leader_id(state.leader.into())
             .with_leader_epoch(state.leader_epoch)
             .with_replica_nodes(brokers(&state.replicas))
             .with_isr_nodes(brokers(&state.isr))
-            .with_offline_replicas(gone.map(BrokerId).collect())
+            .with_offline_replicas(offline.map(BrokerId).collect())
     };
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(name)))

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use crate::place::Place;
+use crate::place::PartitionId;
 
 host::events! {
     /// An event about a consumer group.
@@ -44,19 +44,19 @@ host::events! {
             /// The member's instance id if it has one, otherwise its member id.
             member: Arc<str>,
             /// The assigned partitions.
-            places: Vec<Place>,
-        } => Detail, "is assigned {} in {group}, generation {generation}", list(places);
+            places: Vec<PartitionId>,
+        } => Detail, "is assigned {} in {group}, generation {generation}", format_partitions(places);
         /// A member requested the group's committed offset for a partition.
         Asks = "group_offset_asked" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
         } => Fine, "requests the committed offset of {group} for {place}";
         /// The group's committed offset for a partition was returned.
         Found = "group_offset_found" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
             /// The next offset to read; -1 if nothing was committed.
@@ -65,14 +65,14 @@ host::events! {
         /// The group's committed offset could not be read after the final fault.
         Unread = "group_offset_unread" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
         } => Detail, "cannot read the committed offset of {group} for {place}";
         /// A member finished processing records.
         Consumed = "group_consumed" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
             /// The generation.
@@ -85,7 +85,7 @@ host::events! {
         /// A member sent an offset commit.
         Commits = "group_commit_sent" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
             /// The generation.
@@ -96,7 +96,7 @@ host::events! {
         /// An offset commit was acknowledged.
         Committed = "group_committed" {
             /// The partition.
-            place: Place,
+            place: PartitionId,
             /// The group.
             group: Arc<str>,
             /// The generation.
@@ -121,9 +121,9 @@ host::events! {
     }
 }
 
-fn list(places: &[Place]) -> String {
+fn format_partitions(places: &[PartitionId]) -> String {
     match places {
         [] => "nothing".into(),
-        _ => places.iter().map(Place::to_string).collect::<Vec<_>>().join(" "),
+        _ => places.iter().map(PartitionId::to_string).collect::<Vec<_>>().join(" "),
     }
 }

@@ -15,19 +15,19 @@ pub(crate) const MAX_ITEMS: usize = 32_768;
 
 /// A group member, as described by its JoinGroup request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct MemberMetadata {
     /// The member id, assigned by a coordinator.
     pub(crate) id: Label,
     /// The group instance id of a static member, which survives restarts (KIP-345).
-    pub(crate) instance: Option<Label>,
+    pub(crate) instance_id: Option<Label>,
     /// The client id.
-    pub(crate) client: Label,
+    pub(crate) client_id: Label,
     /// The client's host.
     pub(crate) host: Label,
     /// The session timeout.
-    pub(crate) session_ms: u32,
+    pub(crate) session_timeout_ms: u32,
     /// The rebalance timeout: how long the member may take to rejoin.
-    pub(crate) rebalance_ms: u32,
+    pub(crate) rebalance_timeout_ms: u32,
     /// The supported assignment protocols in order of preference, each with the member's metadata
     /// for it.
     pub(crate) protocols: List<(Label, Bytes)>,
@@ -35,37 +35,37 @@ pub(crate) struct Seat {
     pub(crate) assignment: Bytes,
 }
 
-impl Seat {
+impl MemberMetadata {
     /// The total size of the member's protocol names and metadata, in bytes.
-    pub(crate) fn said(&self) -> usize {
-        self.protocols.0.iter().map(|(name, said)| name.len() + said.len()).sum()
+    pub(crate) fn protocols_size(&self) -> usize {
+        self.protocols.0.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
     }
 }
 
 coded_fields! {
-    Seat { id, instance, client, host, session_ms, rebalance_ms, protocols, assignment }
+    MemberMetadata { id, instance_id, client_id, host, session_timeout_ms, rebalance_timeout_ms, protocols, assignment }
 }
 
 /// One generation of a group: its protocol, leader and members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Roster {
+pub(crate) struct GenerationMetadata {
     /// The generation id. Each id is used only once.
     pub(crate) generation: i32,
     /// The protocol type: `consumer` for consumer groups.
-    pub(crate) kind: Label,
+    pub(crate) protocol_type: Label,
     /// The selected assignment protocol, which all members support.
     pub(crate) protocol: Label,
     /// The id of the member that computes the assignments.
     pub(crate) leader: Label,
     /// All members, sorted by id.
-    pub(crate) seats: List<Seat>,
+    pub(crate) members: List<MemberMetadata>,
 }
 
-coded_fields! { Roster { generation, kind, protocol, leader, seats } }
+coded_fields! { GenerationMetadata { generation, protocol_type, protocol, leader, members } }
 
 /// A group's committed offset for one partition, as encoded in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Offset {
+pub(crate) struct OffsetRecord {
     pub(crate) topic: Label,
     pub(crate) partition: u32,
     /// The offset of the next record to consume.
@@ -73,24 +73,24 @@ pub(crate) struct Offset {
     /// The leader epoch of the last consumed record plus one, or 0 if unknown.
     pub(crate) epoch: u32,
     /// The metadata string that the client committed with the offset.
-    pub(crate) note: Label,
+    pub(crate) metadata: Label,
 }
 
-coded_fields! { Offset { topic, partition, offset, epoch, note } }
+coded_fields! { OffsetRecord { topic, partition, offset, epoch, metadata } }
 
 coded! {
     /// A consumer group entry in the metadata log.
     Entry {
         /// Starts the group's next generation.
-        1 Generation { group: Label, roster: Roster }
+        1 Generation { group: Label, roster: GenerationMetadata }
         /// Stores the assignment that the generation's leader computed for each member.
         2 Parts { group: Label, generation: i32, parts: List<(Label, Bytes)> }
         /// Commits offsets. `by` is the committing member's id and generation. A non-member
         /// (`None`) can commit only while the group is empty.
-        3 Commit { group: Label, by: Option<(Label, i32)>, offsets: List<Offset> }
+        3 Commit { group: Label, by: Option<(Label, i32)>, offsets: List<OffsetRecord> }
         /// Replaces the member `from` with a static member that rejoined under a new id. The
         /// generation and the member's assignment do not change.
-        4 Reseat { group: Label, generation: i32, from: Label, seat: Seat }
+        4 Reseat { group: Label, generation: i32, from: Label, seat: MemberMetadata }
         /// Deletes the group, if it has no members.
         5 Delete { group: Label }
         /// Deletes the group's committed offsets for these partitions.
@@ -103,9 +103,9 @@ coded! {
 
 impl Entry {
     /// Whether the entry is within the size limit.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let count = match self {
-            Entry::Generation { roster, .. } => roster.seats.0.len(),
+            Entry::Generation { roster, .. } => roster.members.0.len(),
             Entry::Parts { parts, .. } => parts.0.len(),
             Entry::Commit { offsets, .. } => offsets.0.len(),
             Entry::Forget { places, .. } => places.0.len(),
@@ -115,7 +115,7 @@ impl Entry {
     }
 
     /// Whether this version recognises entries whose first byte is `kind`.
-    pub(crate) fn knows(kind: u8) -> bool {
+    pub(crate) fn is_known_kind(kind: u8) -> bool {
         (1..=7).contains(&kind)
     }
 }
@@ -131,23 +131,24 @@ mod tests {
     /// One entry of each kind, with the encoding that released versions wrote.
     fn entries() -> Vec<(Entry, &'static [u8])> {
         let group = label("g");
-        let note = label("");
-        let seat = Seat {
+        let metadata = label("");
+        let seat = MemberMetadata {
             id: label("m"),
-            instance: Some(label("i")),
-            session_ms: 258,
-            rebalance_ms: 1,
+            instance_id: Some(label("i")),
+            session_timeout_ms: 258,
+            rebalance_timeout_ms: 1,
             protocols: List(vec![(label("p"), Bytes::from_static(b"xy"))]),
-            ..Seat::default()
+            ..MemberMetadata::default()
         };
-        let roster = Roster {
+        let roster = GenerationMetadata {
             generation: 3,
-            kind: label("c"),
+            protocol_type: label("c"),
             protocol: label("p"),
             leader: label("m"),
-            seats: List(vec![seat.clone()]),
+            members: List(vec![seat.clone()]),
         };
-        let offset = Offset { topic: label("t"), partition: 2, offset: 258, epoch: 0, note };
+        let offset =
+            OffsetRecord { topic: label("t"), partition: 2, offset: 258, epoch: 0, metadata };
         let offsets = List(vec![offset]);
         let by = Some((label("m"), 3));
         vec![
@@ -174,7 +175,7 @@ mod tests {
                     group: group.clone(),
                     generation: 3,
                     from: label("o"),
-                    seat: Seat { instance: None, protocols: List::default(), ..seat },
+                    seat: MemberMetadata { instance_id: None, protocols: List::default(), ..seat },
                 },
                 b"\x04\x01\0g\x03\0\0\0\x01\0o\x01\0m\0\0\0\0\0\x02\x01\0\0\x01\0\0\0\0\0\0\0\0\0\0\0",
             ),
@@ -192,11 +193,11 @@ mod tests {
         for (number, (entry, bytes)) in (1..).zip(entries()) {
             assert_eq!(entry.encode(), bytes, "{entry:?}");
             assert_eq!(Entry::decode(bytes), Some(entry.clone()));
-            assert!(entry.is_sound() && Entry::knows(number) && bytes[0] == number);
-            for cut in 0..bytes.len() {
-                assert_eq!(Entry::decode(&bytes[..cut]), None, "{entry:?} {cut}");
+            assert!(entry.is_valid() && Entry::is_known_kind(number) && bytes[0] == number);
+            for len in 0..bytes.len() {
+                assert_eq!(Entry::decode(&bytes[..len]), None, "{entry:?} {len}");
             }
         }
-        assert!(!Entry::knows(0) && !Entry::knows(8));
+        assert!(!Entry::is_known_kind(0) && !Entry::is_known_kind(8));
     }
 }

@@ -13,7 +13,7 @@
 
 mod join;
 mod member;
-mod told;
+mod response;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,15 +22,15 @@ use bytes::Bytes;
 use host::Mono;
 use kafka_protocol::ResponseError as Kafka;
 
-use super::entry::{Entry, Roster, Seat};
-use super::ledger::Kept;
+use super::entry::{Entry, GenerationMetadata, MemberMetadata};
+use super::store::StoredGroup;
 use crate::coding::{Label, List};
 use crate::rules::Plants;
 use member::Member;
-pub(crate) use told::{Effects, Joined, Ticket, Told, Who};
+pub(crate) use response::{Effects, GroupMemberIdentity, GroupResponse, JoinResult, Ticket};
 
 /// The maximum total size of a generation's assignments, which must fit in one log entry.
-const MAX_PARTS: usize = 16 << 20;
+const MAX_ASSIGNMENT_BYTES: usize = 16 << 20;
 
 /// A group's phase in the rebalance cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,23 +39,23 @@ enum Phase {
     Empty,
     /// Members can join until `deadline`. In a previously empty group, the first members wait for
     /// others until `initial_delay_end`.
-    Joining { until: Mono, rests: Option<Mono> },
+    Joining { deadline: Mono, initial_delay_end: Option<Mono> },
     /// The new generation is being appended to the log.
-    Naming,
+    LoggingGeneration,
     /// The leader must send the assignments before `deadline`.
-    Assigning { until: Mono },
+    Assigning { deadline: Mono },
     /// The assignments are being appended to the log.
-    Storing { until: Mono },
+    LoggingAssignments { deadline: Mono },
     /// The rebalance is complete. Members that have not sent SyncGroup must do so before
     /// `deadline`.
-    Stable { until: Option<Mono> },
+    Stable { deadline: Option<Mono> },
 }
 
 /// The coordinator's in-memory state of one consumer group.
 #[derive(Debug)]
 pub(crate) struct Group {
     name: Label,
-    kind: Label,
+    protocol_type: Label,
     generation: i32,
     protocol: Label,
     leader: Label,
@@ -65,10 +65,10 @@ pub(crate) struct Group {
     phase: Phase,
     /// Whether the membership changed while a generation was being logged, so that another
     /// rebalance is needed.
-    again: bool,
+    needs_rebalance: bool,
     /// How long the first members of an empty group wait for others to join.
-    rest: Duration,
-    plants: Plants,
+    initial_delay: Duration,
+    bugs: Plants,
 }
 
 impl Group {
@@ -76,33 +76,40 @@ impl Group {
     /// how long the first members of an empty group wait for others to join.
     pub(crate) fn new(
         name: &Label,
-        kept: Option<&Kept>,
+        stored: Option<&StoredGroup>,
         now: Mono,
-        (rest, plants): (Duration, Plants),
+        (initial_delay, bugs): (Duration, Plants),
     ) -> Group {
-        let Roster { generation, kind, protocol, leader, seats } =
-            kept.map(|kept| kept.roster.clone()).unwrap_or_default();
-        let assigned = kept.is_some_and(|kept| kept.assigned);
-        let seats = seats.0.into_iter();
-        let members = seats.map(|seat| (seat.id.clone(), Member::new(seat, now))).collect();
+        let GenerationMetadata {
+            generation,
+            protocol_type,
+            protocol,
+            leader,
+            members: stored_members,
+        } = stored.map(|stored| stored.metadata.clone()).unwrap_or_default();
+        let assigned = stored.is_some_and(|stored| stored.assigned);
+        let stored_members = stored_members.0.into_iter();
+        let members = stored_members
+            .map(|metadata| (metadata.id.clone(), Member::new(metadata, now)))
+            .collect();
         let mut group = Group {
             name: name.clone(),
-            kind,
+            protocol_type,
             generation,
             protocol,
             leader,
             members,
             pending: BTreeMap::new(),
             phase: Phase::Empty,
-            again: false,
-            rest,
-            plants,
+            needs_rebalance: false,
+            initial_delay,
+            bugs,
         };
         if !group.members.is_empty() {
-            let until = now + group.patience();
+            let deadline = now + group.rebalance_timeout();
             group.phase = match assigned {
-                true => Phase::Stable { until: None },
-                false => Phase::Assigning { until },
+                true => Phase::Stable { deadline: None },
+                false => Phase::Assigning { deadline },
             };
         }
         group
@@ -117,187 +124,218 @@ impl Group {
     pub(crate) fn state(&self) -> &'static str {
         match self.phase {
             Phase::Empty => "Empty",
-            Phase::Joining { .. } | Phase::Naming => "PreparingRebalance",
-            Phase::Assigning { .. } | Phase::Storing { .. } => "CompletingRebalance",
+            Phase::Joining { .. } | Phase::LoggingGeneration => "PreparingRebalance",
+            Phase::Assigning { .. } | Phase::LoggingAssignments { .. } => "CompletingRebalance",
             Phase::Stable { .. } => "Stable",
         }
     }
 
     /// Returns the protocol type, the selected protocol, and each member with its metadata for that
     /// protocol.
-    pub(crate) fn described(&self) -> (&Label, &Label, Vec<(&Seat, Bytes)>) {
-        let seats = self.members.values().map(|m| (&m.seat, m.says(&self.protocol)));
-        (&self.kind, &self.protocol, seats.collect())
+    pub(crate) fn describe(&self) -> (&Label, &Label, Vec<(&MemberMetadata, Bytes)>) {
+        let members =
+            self.members.values().map(|m| (&m.metadata, m.protocol_metadata(&self.protocol)));
+        (&self.protocol_type, &self.protocol, members.collect())
     }
 
     /// The longest rebalance timeout of any member.
-    fn patience(&self) -> Duration {
-        let longest = self.members.values().map(|member| member.seat.rebalance_ms).max();
+    fn rebalance_timeout(&self) -> Duration {
+        let longest =
+            self.members.values().map(|member| member.metadata.rebalance_timeout_ms).max();
         Duration::from_millis(u64::from(longest.unwrap_or(0)))
     }
 
     /// Looks up the member that sent a request, after checking its instance id.
-    fn member(&mut self, who: &Who) -> Result<&mut Member, Kafka> {
-        self.is_itself(who)?;
-        self.members.get_mut(&who.id).ok_or(Kafka::UnknownMemberId)
+    fn member(&mut self, identity: &GroupMemberIdentity) -> Result<&mut Member, Kafka> {
+        self.check_instance_id(identity)?;
+        self.members.get_mut(&identity.id).ok_or(Kafka::UnknownMemberId)
     }
 
     /// Checks that a static member's id is the one most recently issued for its instance id.
-    fn is_itself(&self, Who { id, instance }: &Who) -> Result<(), Kafka> {
-        let Some(instance) = instance else { return Ok(()) };
-        match self.named(instance) {
-            Some(now) if now == id => Ok(()),
+    fn check_instance_id(
+        &self,
+        GroupMemberIdentity { id, instance_id }: &GroupMemberIdentity,
+    ) -> Result<(), Kafka> {
+        let Some(instance_id) = instance_id else { return Ok(()) };
+        match self.static_member_id(instance_id) {
+            Some(current_id) if current_id == id => Ok(()),
             Some(_) => Err(Kafka::FencedInstanceId),
             None => Err(Kafka::UnknownMemberId),
         }
     }
 
     /// Returns the member id of the static member with the given instance id.
-    fn named(&self, instance: &Label) -> Option<&Label> {
-        let found = self.members.values().find(|m| m.seat.instance.as_ref() == Some(instance));
-        found.map(|member| &member.seat.id)
+    fn static_member_id(&self, instance_id: &Label) -> Option<&Label> {
+        let found =
+            self.members.values().find(|m| m.metadata.instance_id.as_ref() == Some(instance_id));
+        found.map(|member| &member.metadata.id)
     }
 
     /// Whether a joining member has the group's protocol type and supports a protocol that all
     /// other members support.
-    fn suits(&self, kind: &Label, seat: &Seat) -> bool {
-        let others = || self.members.values().filter(|member| member.seat.id != seat.id);
-        let knows = |member: &Member, name: &Label| {
-            member.seat.protocols.0.iter().any(|(known, _)| known == name)
+    fn is_compatible(&self, protocol_type: &Label, metadata: &MemberMetadata) -> bool {
+        let others = || self.members.values().filter(|member| member.metadata.id != metadata.id);
+        let supports = |member: &Member, name: &Label| {
+            member.metadata.protocols.0.iter().any(|(supported, _)| supported == name)
         };
-        let shared = |name: &Label| others().all(|member| knows(member, name));
-        !kind.is_empty()
-            && (others().next().is_none() || self.kind == *kind)
-            && seat.protocols.0.iter().any(|(name, _)| shared(name))
+        let shared = |name: &Label| others().all(|member| supports(member, name));
+        !protocol_type.is_empty()
+            && (others().next().is_none() || self.protocol_type == *protocol_type)
+            && metadata.protocols.0.iter().any(|(name, _)| shared(name))
     }
 
     /// Builds the JoinGroup response for a member of the current generation.
-    fn place(&self, id: &Label) -> Told {
+    fn join_response(&self, id: &Label) -> GroupResponse {
         let all = || {
             let members = self.members.values();
-            let said = members
-                .map(|m| (m.seat.id.clone(), m.seat.instance.clone(), m.says(&self.protocol)));
-            said.collect()
+            let entries = members.map(|m| {
+                (
+                    m.metadata.id.clone(),
+                    m.metadata.instance_id.clone(),
+                    m.protocol_metadata(&self.protocol),
+                )
+            });
+            entries.collect()
         };
-        Told::Joined(Joined {
+        GroupResponse::Joined(JoinResult {
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            member: id.clone(),
+            member_id: id.clone(),
             members: if *id == self.leader { all() } else { Vec::new() },
         })
     }
 
     /// Returns the protocol that most members prefer, among those that all members support.
-    fn elected(&self) -> Label {
+    fn select_protocol(&self) -> Label {
         let mut votes: BTreeMap<&Label, usize> = BTreeMap::new();
-        let known = |name: &Label| {
-            let knows = |m: &Member| m.seat.protocols.0.iter().any(|(known, _)| known == name);
-            self.members.values().all(knows)
+        let supported = |name: &Label| {
+            let supports =
+                |m: &Member| m.metadata.protocols.0.iter().any(|(supported, _)| supported == name);
+            self.members.values().all(supports)
         };
         for member in self.members.values() {
-            let liked =
-                member.seat.protocols.0.iter().map(|(name, _)| name).find(|name| known(name));
-            liked.into_iter().for_each(|name| *votes.entry(name).or_default() += 1);
+            let preferred = member
+                .metadata
+                .protocols
+                .0
+                .iter()
+                .map(|(name, _)| name)
+                .find(|name| supported(name));
+            preferred.into_iter().for_each(|name| *votes.entry(name).or_default() += 1);
         }
         let best = votes.into_iter().max_by_key(|(_, votes)| *votes);
         best.map(|(name, _)| name.clone()).unwrap_or_default()
     }
 
     /// Starts a rebalance, which requires all members to rejoin.
-    fn prepare(&mut self, now: Mono, effects: &mut Effects) {
-        let until = now + self.patience();
+    fn prepare_rebalance(&mut self, now: Mono, effects: &mut Effects) {
+        let deadline = now + self.rebalance_timeout();
         self.phase = match self.phase {
             Phase::Joining { .. } => return,
-            Phase::Naming => {
-                self.again = true;
+            Phase::LoggingGeneration => {
+                self.needs_rebalance = true;
                 return;
             }
             Phase::Empty => {
-                let rests = (!self.rest.is_zero()).then(|| (now + self.rest).min(until));
-                Phase::Joining { until, rests }
+                let initial_delay_end = (!self.initial_delay.is_zero())
+                    .then(|| (now + self.initial_delay).min(deadline));
+                Phase::Joining { deadline, initial_delay_end }
             }
-            _ => Phase::Joining { until, rests: None },
+            _ => Phase::Joining { deadline, initial_delay_end: None },
         };
         for member in self.members.values_mut() {
-            for waits in [member.syncs.take(), member.named.take()].into_iter().flatten() {
-                member.is_heard(now);
-                effects.tell(Some(waits), Told::Refused(Kafka::RebalanceInProgress));
+            for ticket in
+                [member.sync_waiter.take(), member.log_waiter.take()].into_iter().flatten()
+            {
+                member.renew_session(now);
+                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::RebalanceInProgress));
             }
         }
     }
 
     /// Starts the next generation if all members have joined or the deadline has passed.
-    fn gather(&mut self, now: Mono, effects: &mut Effects) {
-        let Phase::Joining { until, rests } = self.phase else { return };
-        let here = self.pending.is_empty() && self.members.values().all(|m| m.joins.is_some());
-        let waits = now < until || self.plants.silence_ignored;
-        if waits && !(here && rests.is_none_or(|rests| now >= rests)) {
+    fn try_complete_join(&mut self, now: Mono, effects: &mut Effects) {
+        let Phase::Joining { deadline, initial_delay_end } = self.phase else { return };
+        let all_joined =
+            self.pending.is_empty() && self.members.values().all(|m| m.join_waiter.is_some());
+        let may_wait = now < deadline || self.bugs.silence_ignored;
+        if may_wait
+            && !(all_joined
+                && initial_delay_end.is_none_or(|initial_delay_end| now >= initial_delay_end))
+        {
             return;
         }
         // A static member that has not rejoined stays until its session expires.
-        self.members.retain(|_, m| m.joins.is_some() || m.seat.instance.is_some());
-        let joins = |m: &Member| m.joins.is_some();
-        if !self.members.get(&self.leader).is_some_and(joins) {
-            match self.members.values().find(|m| joins(m)) {
-                Some(first) => self.leader = first.seat.id.clone(),
+        self.members.retain(|_, m| m.join_waiter.is_some() || m.metadata.instance_id.is_some());
+        let has_joined = |m: &Member| m.join_waiter.is_some();
+        if !self.members.get(&self.leader).is_some_and(has_joined) {
+            match self.members.values().find(|m| has_joined(m)) {
+                Some(first) => self.leader = first.metadata.id.clone(),
                 None if self.members.is_empty() => self.leader = Label::default(),
                 // No member has rejoined, so none can compute the assignments.
                 None => {
-                    self.phase = Phase::Joining { until: now + self.patience(), rests: None };
+                    self.phase = Phase::Joining {
+                        deadline: now + self.rebalance_timeout(),
+                        initial_delay_end: None,
+                    };
                     return;
                 }
             }
         }
-        self.protocol = self.elected();
+        self.protocol = self.select_protocol();
         self.generation += 1;
         for member in self.members.values_mut() {
-            (member.named, member.synced) = (member.joins.take(), false);
-            member.seat.assignment = Bytes::new();
+            (member.log_waiter, member.synced) = (member.join_waiter.take(), false);
+            member.metadata.assignment = Bytes::new();
         }
-        self.phase = Phase::Naming;
-        let roster = Roster {
+        self.phase = Phase::LoggingGeneration;
+        let roster = GenerationMetadata {
             generation: self.generation,
-            kind: self.kind.clone(),
+            protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            seats: List(self.members.values().map(|m| m.seat.clone()).collect()),
+            members: List(self.members.values().map(|m| m.metadata.clone()).collect()),
         };
         effects.log = Some(Entry::Generation { group: self.name.clone(), roster });
     }
 
     /// Advances the group after `entry` has been committed to the log.
-    pub(crate) fn logged(&mut self, now: Mono, entry: &Entry) -> Effects {
+    pub(crate) fn on_logged(&mut self, now: Mono, entry: &Entry) -> Effects {
         let mut effects = Effects::default();
         match entry {
-            Entry::Generation { .. } if self.phase == Phase::Naming => {
-                self.begins(now, &mut effects)
+            Entry::Generation { .. } if self.phase == Phase::LoggingGeneration => {
+                self.announce_generation(now, &mut effects)
             }
-            Entry::Parts { generation, parts, .. } if *generation == self.generation => {
-                let Phase::Storing { until } = self.phase else { return effects };
-                let parts: BTreeMap<_, _> = parts.0.iter().cloned().collect();
+            Entry::Parts { generation, parts: assignments, .. }
+                if *generation == self.generation =>
+            {
+                let Phase::LoggingAssignments { deadline } = self.phase else { return effects };
+                let assignments: BTreeMap<_, _> = assignments.0.iter().cloned().collect();
                 for (id, member) in &mut self.members {
-                    let whose = if self.plants.part_of_leader { &self.leader } else { id };
-                    member.seat.assignment = parts.get(whose).cloned().unwrap_or_default();
-                    let part = member.seat.assignment.clone();
-                    if member.syncs.is_some() {
-                        member.is_heard(now);
+                    let owner = if self.bugs.part_of_leader { &self.leader } else { id };
+                    member.metadata.assignment =
+                        assignments.get(owner).cloned().unwrap_or_default();
+                    let assignment = member.metadata.assignment.clone();
+                    if member.sync_waiter.is_some() {
+                        member.renew_session(now);
                     }
-                    effects.tell(member.syncs.take(), Told::Given(part));
+                    effects
+                        .respond(member.sync_waiter.take(), GroupResponse::Assignment(assignment));
                 }
-                let all = self.members.values().all(|member| member.synced);
-                self.phase = Phase::Stable { until: (!all).then_some(until) };
+                let all_synced = self.members.values().all(|member| member.synced);
+                self.phase = Phase::Stable { deadline: (!all_synced).then_some(deadline) };
             }
-            Entry::Reseat { from, seat, .. } => {
-                let member = self.members.get_mut(&seat.id);
-                let ticket = member.and_then(|member| member.named.take());
-                if let Told::Joined(place) = self.place(&seat.id) {
+            Entry::Reseat { from, seat: metadata, .. } => {
+                let member = self.members.get_mut(&metadata.id);
+                let ticket = member.and_then(|member| member.log_waiter.take());
+                if let GroupResponse::Joined(joined) = self.join_response(&metadata.id) {
                     // The rejoined member must not act as leader, because a stable group accepts no
                     // new assignments.
-                    let leads = place.leader == seat.id;
-                    let leader = if leads { from.clone() } else { place.leader };
-                    let place = Joined { leader, members: Vec::new(), ..place };
-                    effects.tell(ticket, Told::Joined(place));
+                    let is_leader = joined.leader == metadata.id;
+                    let leader = if is_leader { from.clone() } else { joined.leader };
+                    let joined = JoinResult { leader, members: Vec::new(), ..joined };
+                    effects.respond(ticket, GroupResponse::Joined(joined));
                 }
             }
             _ => {}
@@ -306,25 +344,25 @@ impl Group {
     }
 
     /// Responds to the pending JoinGroup requests once the generation is in the log.
-    fn begins(&mut self, now: Mono, effects: &mut Effects) {
+    fn announce_generation(&mut self, now: Mono, effects: &mut Effects) {
         let ids: Vec<Label> = self.members.keys().cloned().collect();
         for id in ids {
-            let place = self.place(&id);
+            let joined = self.join_response(&id);
             let Some(member) = self.members.get_mut(&id) else { continue };
-            if let Some(ticket) = member.named.take() {
-                member.is_heard(now);
-                effects.tell(Some(ticket), place);
+            if let Some(ticket) = member.log_waiter.take() {
+                member.renew_session(now);
+                effects.respond(Some(ticket), joined);
             }
         }
-        let until = now + self.patience();
+        let deadline = now + self.rebalance_timeout();
         // A member that disconnected in the meantime stays until its session expires.
         self.phase = match self.members.is_empty() {
             true => Phase::Empty,
-            false => Phase::Assigning { until },
+            false => Phase::Assigning { deadline },
         };
-        if std::mem::take(&mut self.again) && !self.members.is_empty() {
-            self.prepare(now, effects);
-            self.gather(now, effects);
+        if std::mem::take(&mut self.needs_rebalance) && !self.members.is_empty() {
+            self.prepare_rebalance(now, effects);
+            self.try_complete_join(now, effects);
         }
     }
 
@@ -334,45 +372,48 @@ impl Group {
         &mut self,
         now: Mono,
         ticket: Ticket,
-        (who, generation): (&Who, i32),
-        parts: Vec<(Label, Bytes)>,
+        (identity, generation): (&GroupMemberIdentity, i32),
+        assignments: Vec<(Label, Bytes)>,
     ) -> Effects {
-        let present = self.generation;
+        let current_generation = self.generation;
         let phase = self.phase;
-        let leads = self.leader == who.id;
-        let member = match self.member(who) {
-            Ok(_) if generation != present => Err(Kafka::IllegalGeneration),
+        let is_leader = self.leader == identity.id;
+        let member = match self.member(identity) {
+            Ok(_) if generation != current_generation => Err(Kafka::IllegalGeneration),
             found => found,
         };
         let member = match member {
             Ok(member) => member,
-            Err(why) => return Effects::one(ticket, Told::Refused(why)),
+            Err(why) => return Effects::single_response(ticket, GroupResponse::Rejected(why)),
         };
-        member.is_heard(now);
+        member.renew_session(now);
         let mut effects = Effects::default();
         match phase {
-            Phase::Empty => effects.tell(Some(ticket), Told::Refused(Kafka::UnknownMemberId)),
-            Phase::Joining { .. } | Phase::Naming => {
-                effects.tell(Some(ticket), Told::Refused(Kafka::RebalanceInProgress));
+            Phase::Empty => {
+                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::UnknownMemberId))
+            }
+            Phase::Joining { .. } | Phase::LoggingGeneration => {
+                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::RebalanceInProgress));
             }
             Phase::Stable { .. } => {
                 member.synced = true;
-                let part = member.seat.assignment.clone();
-                effects.tell(Some(ticket), Told::Given(part));
+                let assignment = member.metadata.assignment.clone();
+                effects.respond(Some(ticket), GroupResponse::Assignment(assignment));
             }
-            Phase::Assigning { until } | Phase::Storing { until } => {
+            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline } => {
                 member.synced = true;
-                let before = member.syncs.replace(ticket);
-                effects.tell(before, Told::Refused(Kafka::RebalanceInProgress));
-                let size: usize = parts.iter().map(|(id, part)| id.len() + part.len()).sum();
-                if leads && size > MAX_PARTS {
-                    let ticket = member.syncs.take();
-                    effects.tell(ticket, Told::Refused(Kafka::UnknownServerError));
-                } else if leads && phase == (Phase::Assigning { until }) {
-                    self.phase = Phase::Storing { until };
+                let superseded = member.sync_waiter.replace(ticket);
+                effects.respond(superseded, GroupResponse::Rejected(Kafka::RebalanceInProgress));
+                let size: usize =
+                    assignments.iter().map(|(id, assignment)| id.len() + assignment.len()).sum();
+                if is_leader && size > MAX_ASSIGNMENT_BYTES {
+                    let ticket = member.sync_waiter.take();
+                    effects.respond(ticket, GroupResponse::Rejected(Kafka::UnknownServerError));
+                } else if is_leader && phase == (Phase::Assigning { deadline }) {
+                    self.phase = Phase::LoggingAssignments { deadline };
                     let group = self.name.clone();
-                    let parts = List(parts);
-                    effects.log = Some(Entry::Parts { group, generation, parts });
+                    let assignments = List(assignments);
+                    effects.log = Some(Entry::Parts { group, generation, parts: assignments });
                 }
             }
         }
@@ -380,73 +421,88 @@ impl Group {
     }
 
     /// Handles Heartbeat.
-    pub(crate) fn heartbeat(&mut self, now: Mono, who: &Who, generation: i32) -> Result<(), Kafka> {
-        let present = self.generation;
+    pub(crate) fn heartbeat(
+        &mut self,
+        now: Mono,
+        identity: &GroupMemberIdentity,
+        generation: i32,
+    ) -> Result<(), Kafka> {
+        let current_generation = self.generation;
         let phase = self.phase;
-        let member = self.member(who)?;
-        if generation != present {
+        let member = self.member(identity)?;
+        if generation != current_generation {
             return Err(Kafka::IllegalGeneration);
         }
-        member.is_heard(now);
+        member.renew_session(now);
         match phase {
-            Phase::Joining { .. } | Phase::Naming => Err(Kafka::RebalanceInProgress),
+            Phase::Joining { .. } | Phase::LoggingGeneration => Err(Kafka::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
     /// Checks against the in-memory state that a member may commit offsets. A non-member may commit
     /// only while the group is empty.
-    pub(crate) fn may_commit(
+    pub(crate) fn check_commit(
         &mut self,
         now: Mono,
-        who: &Who,
+        identity: &GroupMemberIdentity,
         generation: i32,
     ) -> Result<(), Kafka> {
-        if generation < 0 && who.id.is_empty() {
+        if generation < 0 && identity.id.is_empty() {
             return if self.members.is_empty() { Ok(()) } else { Err(Kafka::UnknownMemberId) };
         }
-        let rebalances = !matches!(self.phase, Phase::Stable { .. } | Phase::Joining { .. });
-        match self.heartbeat(now, who, generation) {
+        let completing_rebalance =
+            !matches!(self.phase, Phase::Stable { .. } | Phase::Joining { .. });
+        match self.heartbeat(now, identity, generation) {
             // Let a member commit its progress before it rejoins.
-            Err(Kafka::RebalanceInProgress) if !rebalances => Ok(()),
-            Ok(()) if rebalances => Err(Kafka::RebalanceInProgress),
-            said => said,
+            Err(Kafka::RebalanceInProgress) if !completing_rebalance => Ok(()),
+            Ok(()) if completing_rebalance => Err(Kafka::RebalanceInProgress),
+            result => result,
         }
     }
 
     /// Handles LeaveGroup.
-    pub(crate) fn leave(&mut self, now: Mono, who: &Who) -> Result<Effects, Kafka> {
+    pub(crate) fn leave(
+        &mut self,
+        now: Mono,
+        identity: &GroupMemberIdentity,
+    ) -> Result<Effects, Kafka> {
         let mut effects = Effects::default();
-        let id = match &who.instance {
-            Some(instance) if who.id.is_empty() => {
-                self.named(instance).cloned().ok_or(Kafka::UnknownMemberId)?
+        let id = match &identity.instance_id {
+            Some(instance_id) if identity.id.is_empty() => {
+                self.static_member_id(instance_id).cloned().ok_or(Kafka::UnknownMemberId)?
             }
-            _ => who.id.clone(),
+            _ => identity.id.clone(),
         };
         if self.pending.remove(&id).is_none() {
-            self.member(&Who { id: id.clone(), instance: who.instance.clone() })?;
+            self.member(&GroupMemberIdentity {
+                id: id.clone(),
+                instance_id: identity.instance_id.clone(),
+            })?;
             self.drop_member(&id, &mut effects);
-            self.prepare(now, &mut effects);
+            self.prepare_rebalance(now, &mut effects);
         }
-        self.gather(now, &mut effects);
+        self.try_complete_join(now, &mut effects);
         Ok(effects)
     }
 
     fn drop_member(&mut self, id: &Label, effects: &mut Effects) {
         let Some(member) = self.members.remove(id) else { return };
-        for waits in [member.joins, member.named, member.syncs] {
-            effects.tell(waits, Told::Refused(Kafka::UnknownMemberId));
+        for ticket in [member.join_waiter, member.log_waiter, member.sync_waiter] {
+            effects.respond(ticket, GroupResponse::Rejected(Kafka::UnknownMemberId));
         }
     }
 
     /// Cancels the pending request `ticket` after its connection broke. The member gets one session
     /// timeout to come back.
-    pub(crate) fn hang_up(&mut self, now: Mono, ticket: Ticket) {
+    pub(crate) fn cancel_waiter(&mut self, now: Mono, ticket: Ticket) {
         for member in self.members.values_mut() {
-            for waits in [&mut member.joins, &mut member.named, &mut member.syncs] {
-                if *waits == Some(ticket) {
-                    *waits = None;
-                    member.ends = now + Duration::from_millis(u64::from(member.seat.session_ms));
+            for waiter in [&mut member.join_waiter, &mut member.log_waiter, &mut member.sync_waiter]
+            {
+                if *waiter == Some(ticket) {
+                    *waiter = None;
+                    member.expires_at =
+                        now + Duration::from_millis(u64::from(member.metadata.session_timeout_ms));
                 }
             }
         }
@@ -455,63 +511,73 @@ impl Group {
     /// Handles expired deadlines. Call it when the time returned by `next_deadline` is reached.
     pub(crate) fn tick(&mut self, now: Mono) -> Effects {
         let mut effects = Effects::default();
-        self.pending.retain(|_, ends| *ends > now);
-        let late = |member: &Member| match self.phase {
-            Phase::Assigning { until }
-            | Phase::Storing { until }
-            | Phase::Stable { until: Some(until) } => now >= until && !member.synced,
+        self.pending.retain(|_, expires_at| *expires_at > now);
+        let missed_sync = |member: &Member| match self.phase {
+            Phase::Assigning { deadline }
+            | Phase::LoggingAssignments { deadline }
+            | Phase::Stable { deadline: Some(deadline) } => now >= deadline && !member.synced,
             _ => false,
         };
-        let held = self.plants.silence_ignored;
-        let gone = |m: &Member| (!m.waits() && m.ends <= now && !held) || late(m);
-        let gone = self.members.values().filter(|m| gone(m)).map(|m| m.seat.id.clone());
-        let gone: Vec<Label> = gone.collect();
-        for id in &gone {
+        let never_expire = self.bugs.silence_ignored;
+        let expired = |m: &Member| {
+            (!m.is_waiting() && m.expires_at <= now && !never_expire) || missed_sync(m)
+        };
+        let expired = self.members.values().filter(|m| expired(m)).map(|m| m.metadata.id.clone());
+        let expired: Vec<Label> = expired.collect();
+        for id in &expired {
             self.drop_member(id, &mut effects);
         }
-        if !gone.is_empty() {
-            self.prepare(now, &mut effects);
+        if !expired.is_empty() {
+            self.prepare_rebalance(now, &mut effects);
         }
         match &mut self.phase {
-            Phase::Stable { until } if until.is_some_and(|until| now >= until) => *until = None,
+            Phase::Stable { deadline } if deadline.is_some_and(|deadline| now >= deadline) => {
+                *deadline = None
+            }
             // The assignments were not logged before the deadline, so waiting members must rejoin.
-            Phase::Assigning { until } | Phase::Storing { until } if now >= *until => {
-                self.prepare(now, &mut effects);
+            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline }
+                if now >= *deadline =>
+            {
+                self.prepare_rebalance(now, &mut effects);
             }
             _ => {}
         }
-        self.gather(now, &mut effects);
+        self.try_complete_join(now, &mut effects);
         effects
     }
 
     /// Returns the group's earliest deadline, or `Mono::NEVER` if it has none.
-    pub(crate) fn due(&self) -> Mono {
-        let held = self.plants.silence_ignored;
-        let members = self.members.values().filter(|member| !member.waits() && !held);
-        let members = members.map(|member| member.ends);
+    pub(crate) fn next_deadline(&self) -> Mono {
+        let never_expire = self.bugs.silence_ignored;
+        let members = self.members.values().filter(|member| !member.is_waiting() && !never_expire);
+        let members = members.map(|member| member.expires_at);
         let phase = match self.phase {
-            Phase::Joining { until, rests } => {
-                let here = self.members.values().all(|member| member.joins.is_some());
-                let until = if self.plants.silence_ignored { Mono::NEVER } else { until };
-                rests.filter(|_| here && self.pending.is_empty()).unwrap_or(until)
+            Phase::Joining { deadline, initial_delay_end } => {
+                let all_joined = self.members.values().all(|member| member.join_waiter.is_some());
+                let deadline = if self.bugs.silence_ignored { Mono::NEVER } else { deadline };
+                initial_delay_end
+                    .filter(|_| all_joined && self.pending.is_empty())
+                    .unwrap_or(deadline)
             }
-            Phase::Assigning { until } | Phase::Storing { until } => until,
-            Phase::Stable { until } => until.unwrap_or(Mono::NEVER),
-            Phase::Empty | Phase::Naming => Mono::NEVER,
+            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline } => deadline,
+            Phase::Stable { deadline } => deadline.unwrap_or(Mono::NEVER),
+            Phase::Empty | Phase::LoggingGeneration => Mono::NEVER,
         };
         members.chain(self.pending.values().copied()).chain([phase]).min().unwrap_or(Mono::NEVER)
     }
 
     /// Returns the tickets of all pending requests.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
-        self.members.values().flat_map(|m| m.joins.into_iter().chain(m.named).chain(m.syncs))
+        self.members
+            .values()
+            .flat_map(|m| m.join_waiter.into_iter().chain(m.log_waiter).chain(m.sync_waiter))
     }
 
     /// Extends every session by `span`, a period in which the coordinator could not receive
     /// heartbeats.
-    pub(crate) fn was_deaf(&mut self, span: Duration) {
+    pub(crate) fn extend_sessions(&mut self, span: Duration) {
         for member in self.members.values_mut() {
-            member.ends = member.ends + span;
+            member.expires_at = member.expires_at + span;
         }
     }
 }

@@ -9,10 +9,10 @@
 //!
 //! Not supported: transactional offset commits, coordinator-side assignment (KIP-848).
 
+mod coordinator;
 pub(crate) mod entry;
 pub(crate) mod group;
-pub(crate) mod ledger;
-mod office;
+pub(crate) mod store;
 mod subscription;
 
 use std::collections::BTreeSet;
@@ -27,10 +27,10 @@ use tokio::sync::{Notify, oneshot};
 use crate::coding::{Label, List};
 use crate::control::Control;
 use crate::event::GroupEvent;
-use entry::{Entry, Offset, Seat};
-use group::{Effects, Group, Told, Who};
-use ledger::Kept;
-use office::{LOOK, Office, Waiting};
+use coordinator::{Coordinator, LEADERSHIP_CHECK_INTERVAL, Waiters};
+use entry::{Entry, MemberMetadata, OffsetRecord};
+use group::{Effects, Group, GroupMemberIdentity, GroupResponse};
+use store::StoredGroup;
 
 /// A handle to the consumer groups that this broker coordinates while it is the controller. Clones
 /// share the same state.
@@ -41,34 +41,34 @@ struct Inner {
     host: Host,
     thread: Thread,
     control: Control,
-    office: Mutex<Office>,
+    coordinator: Mutex<Coordinator>,
     /// Wakes the timer task when a deadline may have moved earlier.
-    sooner: Notify,
+    timer_wakeup: Notify,
 }
 
 /// A group's state and members, as reported by DescribeGroups.
-pub(crate) struct Described {
+pub(crate) struct GroupDescription {
     pub(crate) state: &'static str,
-    pub(crate) kind: Label,
+    pub(crate) protocol_type: Label,
     pub(crate) protocol: Label,
     /// The members, each with its metadata for the selected protocol.
-    pub(crate) members: Vec<(Seat, Bytes)>,
+    pub(crate) members: Vec<(MemberMetadata, Bytes)>,
 }
 
 /// Cancels a pending request when dropped, unless the request got its response.
-struct Listening<'a> {
+struct WaiterGuard<'a> {
     groups: &'a Groups,
     group: &'a Label,
     ticket: u64,
-    answered: bool,
+    responded: bool,
 }
 
-impl Drop for Listening<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
-        if !self.answered {
+        if !self.responded {
             let now = self.groups.0.host.now();
-            self.groups.0.office.lock().hang_up(now, self.group, self.ticket);
-            self.groups.0.sooner.notify_one();
+            self.groups.0.coordinator.lock().cancel_waiter(now, self.group, self.ticket);
+            self.groups.0.timer_wakeup.notify_one();
         }
     }
 }
@@ -76,132 +76,132 @@ impl Drop for Listening<'_> {
 impl Groups {
     /// Creates a coordinator with no groups. The first members of an empty group wait
     /// `initial_delay` for others to join.
-    pub(crate) fn new(host: &Host, control: &Control, rest: Duration) -> Groups {
-        let office = Mutex::new(Office::new(rest, control.plants()));
-        let sooner = Notify::new();
+    pub(crate) fn new(host: &Host, control: &Control, initial_delay: Duration) -> Groups {
+        let coordinator = Mutex::new(Coordinator::new(initial_delay, control.bugs()));
+        let timer_wakeup = Notify::new();
         let thread = host.thread("control");
         let host = host.clone();
         let control = control.clone();
-        Groups(Arc::new(Inner { host, thread, control, office, sooner }))
+        Groups(Arc::new(Inner { host, thread, control, coordinator, timer_wakeup }))
     }
 
     /// Checks that this broker is the coordinator. On becoming the coordinator, waits for all
     /// earlier decisions and loads the groups from the store.
-    async fn enter(&self) -> Result<(), Kafka> {
-        let Inner { control, office, .. } = &*self.0;
-        if !control.leads() {
-            office.lock().quit();
+    async fn ensure_coordinator(&self) -> Result<(), Kafka> {
+        let Inner { control, coordinator, .. } = &*self.0;
+        if !control.is_controller() {
+            coordinator.lock().resign();
             return Err(Kafka::NotCoordinator);
         }
-        if !office.lock().is_open() {
-            control.up_to_date().await?;
+        if !coordinator.lock().is_active() {
+            control.read_barrier().await?;
             let now = self.0.host.now();
-            let kept = control.ledger().with(|ledger| {
-                let groups = ledger.all().filter(|(_, kept)| !kept.is_empty());
-                groups.map(|(name, kept)| (name.clone(), kept.clone())).collect::<Vec<_>>()
+            let stored = control.group_store().with(|store| {
+                let groups = store.all().filter(|(_, stored)| !stored.is_empty());
+                groups.map(|(name, stored)| (name.clone(), stored.clone())).collect::<Vec<_>>()
             });
-            let mut office = office.lock();
-            office.open(now, kept);
-            if office.lacks_watch() {
-                drop(self.0.thread.spawn("groups", self.clone().look_after()));
+            let mut coordinator = coordinator.lock();
+            coordinator.activate(now, stored);
+            if coordinator.claim_timer_task() {
+                drop(self.0.thread.spawn("groups", self.clone().run_timers()));
             }
         }
         Ok(())
     }
 
     /// Submits a request to a group and waits for the response.
-    async fn ask(
+    async fn submit(
         &self,
         group: &Label,
-        question: impl FnOnce(&mut Group, Mono, u64) -> Effects,
-    ) -> Result<Told, Kafka> {
-        self.enter().await?;
-        let (tell, told) = oneshot::channel();
-        let ticket = self.changes(group, |waiting, found, now| {
-            let ticket = waiting.waits(tell);
-            (question(found, now, ticket), ticket)
+        request: impl FnOnce(&mut Group, Mono, u64) -> Effects,
+    ) -> Result<GroupResponse, Kafka> {
+        self.ensure_coordinator().await?;
+        let (sender, response) = oneshot::channel();
+        let ticket = self.update_group(group, |waiters, live_group, now| {
+            let ticket = waiters.register(sender);
+            (request(live_group, now, ticket), ticket)
         });
-        let mut listening = Listening { groups: self, group, ticket, answered: false };
-        let told = told.await.unwrap_or(Told::Refused(Kafka::NotCoordinator));
-        listening.answered = true;
-        Ok(told)
+        let mut guard = WaiterGuard { groups: self, group, ticket, responded: false };
+        let response = response.await.unwrap_or(GroupResponse::Rejected(Kafka::NotCoordinator));
+        guard.responded = true;
+        Ok(response)
     }
 
     /// Calls `f` on a group and carries out the effects that it returns.
-    fn happens<T>(
+    fn with_group<T>(
         &self,
         group: &Label,
-        what: impl FnOnce(&mut Waiting, &mut Group, Mono) -> (Effects, T),
+        f: impl FnOnce(&mut Waiters, &mut Group, Mono) -> (Effects, T),
     ) -> T {
-        let Inner { host, thread, control, office, .. } = &*self.0;
+        let Inner { host, thread, control, coordinator, .. } = &*self.0;
         let now = host.now();
-        let kept = || control.ledger().with(|ledger| ledger.get(group).cloned());
-        let (log, found, lacks_watch) = {
-            let mut office = office.lock();
-            let (log, found) =
-                office.happens(group, now, kept, |waiting, group| what(waiting, group, now));
-            (log, found, office.lacks_watch())
+        let stored = || control.group_store().with(|store| store.get(group).cloned());
+        let (log, result, needs_timer_task) = {
+            let mut coordinator = coordinator.lock();
+            let (log, result) =
+                coordinator.with_group(group, now, stored, |waiters, group| f(waiters, group, now));
+            (log, result, coordinator.claim_timer_task())
         };
-        if lacks_watch {
-            drop(thread.spawn("groups", self.clone().look_after()));
+        if needs_timer_task {
+            drop(thread.spawn("groups", self.clone().run_timers()));
         }
         if let Some(entry) = log {
-            drop(thread.spawn("group_log", self.clone().logs(group.clone(), entry)));
+            drop(thread.spawn("group_log", self.clone().persist(group.clone(), entry)));
         }
-        found
+        result
     }
 
     /// Like `with_group`, but also wakes the timer task, because a deadline may have moved earlier.
-    fn changes<T>(
+    fn update_group<T>(
         &self,
         group: &Label,
-        what: impl FnOnce(&mut Waiting, &mut Group, Mono) -> (Effects, T),
+        f: impl FnOnce(&mut Waiters, &mut Group, Mono) -> (Effects, T),
     ) -> T {
-        let found = self.happens(group, what);
-        self.0.sooner.notify_one();
-        found
+        let live_group = self.with_group(group, f);
+        self.0.timer_wakeup.notify_one();
+        live_group
     }
 
     /// Like `with_group`, for operations that produce no effects.
-    fn look<T>(&self, group: &Label, look: impl FnOnce(&mut Group, Mono) -> T) -> T {
-        self.happens(group, |_, found, now| (Effects::default(), look(found, now)))
+    fn inspect_group<T>(&self, group: &Label, f: impl FnOnce(&mut Group, Mono) -> T) -> T {
+        self.with_group(group, |_, live_group, now| (Effects::default(), f(live_group, now)))
     }
 
     /// Appends a group's entry to the metadata log. If that fails, the in-memory group no longer
     /// matches the log and is discarded.
-    async fn logs(self, group: Label, entry: Entry) {
-        if let Err(why) = self.0.control.log_group(&entry).await {
-            return self.0.office.lock().forget(&group, why);
+    async fn persist(self, group: Label, entry: Entry) {
+        if let Err(why) = self.0.control.append_group_entry(&entry).await {
+            return self.0.coordinator.lock().evict(&group, why);
         }
         if let Entry::Generation { group, roster } = &entry {
             self.0.host.emit(GroupEvent::Generation {
                 group: group.shared(),
                 generation: roster.generation,
-                members: roster.seats.0.len() as u64,
+                members: roster.members.0.len() as u64,
             });
         }
-        self.changes(&group, |_, found, now| (found.logged(now, &entry), ()));
+        self.update_group(&group, |_, live_group, now| (live_group.on_logged(now, &entry), ()));
     }
 
     /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
     /// has groups.
-    async fn look_after(self) {
-        let Inner { host, control, office, sooner, .. } = &*self.0;
-        let mut planned = host.now();
+    async fn run_timers(self) {
+        let Inner { host, control, coordinator, timer_wakeup, .. } = &*self.0;
+        let mut wake_at = host.now();
         loop {
             let now = host.now();
-            if !control.leads() {
-                office.lock().quit();
+            if !control.is_controller() {
+                coordinator.lock().resign();
             }
             // If this task was stalled, no heartbeats could be received during the stall.
-            let late = now.since(planned);
-            let late = if late > LOOK { late } else { Duration::ZERO };
-            let Some((due, next)) = office.lock().due(now, late) else { return };
+            let stall = now.since(wake_at);
+            let stall = if stall > LEADERSHIP_CHECK_INTERVAL { stall } else { Duration::ZERO };
+            let Some((due, next)) = coordinator.lock().poll_deadlines(now, stall) else { return };
             for group in due {
-                self.happens(&group, |_, found, now| (found.tick(now), ()));
+                self.with_group(&group, |_, live_group, now| (live_group.tick(now), ()));
             }
-            planned = next.min(now + LOOK);
-            let _ = host.clock().within(planned.since(now), sooner.notified()).await;
+            wake_at = next.min(now + LEADERSHIP_CHECK_INTERVAL);
+            let _ = host.clock().within(wake_at.since(now), timer_wakeup.notified()).await;
         }
     }
 
@@ -209,46 +209,52 @@ impl Groups {
     pub(crate) async fn join(
         &self,
         group: &Label,
-        kind: &Label,
-        seat: Seat,
-        asks_first: bool,
-    ) -> Told {
-        let number = self.0.office.lock().number();
-        let mut draw = self.0.host.rng("group_member", number);
-        let called = seat.instance.as_ref().unwrap_or(&seat.client);
-        let new = Label::from(&*format!("{}-{:016x}{:016x}", &**called, draw.bits(), draw.bits()));
-        let told = self.ask(group, |found, now, ticket| {
-            found.join(now, ticket, (kind, seat), (new, asks_first))
+        protocol_type: &Label,
+        metadata: MemberMetadata,
+        member_id_required: bool,
+    ) -> GroupResponse {
+        let number = self.0.coordinator.lock().next_member_number();
+        let mut rng = self.0.host.rng("group_member", number);
+        let prefix = metadata.instance_id.as_ref().unwrap_or(&metadata.client_id);
+        let new_id = Label::from(&*format!("{}-{:016x}{:016x}", &**prefix, rng.bits(), rng.bits()));
+        let response = self.submit(group, |live_group, now, ticket| {
+            live_group.join(now, ticket, (protocol_type, metadata), (new_id, member_id_required))
         });
-        told.await.unwrap_or_else(Told::Refused)
+        response.await.unwrap_or_else(GroupResponse::Rejected)
     }
 
     /// Handles SyncGroup.
     pub(crate) async fn sync(
         &self,
         group: &Label,
-        by: (&Who, i32),
-        parts: Vec<(Label, Bytes)>,
-    ) -> Told {
-        let told = self.ask(group, |found, now, ticket| found.sync(now, ticket, by, parts));
-        told.await.unwrap_or_else(Told::Refused)
+        requester: (&GroupMemberIdentity, i32),
+        assignments: Vec<(Label, Bytes)>,
+    ) -> GroupResponse {
+        let response = self.submit(group, |live_group, now, ticket| {
+            live_group.sync(now, ticket, requester, assignments)
+        });
+        response.await.unwrap_or_else(GroupResponse::Rejected)
     }
 
     /// Handles Heartbeat.
     pub(crate) async fn heartbeat(
         &self,
         group: &Label,
-        who: &Who,
+        identity: &GroupMemberIdentity,
         generation: i32,
     ) -> Result<(), Kafka> {
-        self.enter().await?;
-        self.look(group, |found, now| found.heartbeat(now, who, generation))
+        self.ensure_coordinator().await?;
+        self.inspect_group(group, |live_group, now| live_group.heartbeat(now, identity, generation))
     }
 
     /// Handles LeaveGroup.
-    pub(crate) async fn leave(&self, group: &Label, who: &Who) -> Result<(), Kafka> {
-        self.enter().await?;
-        self.changes(group, |_, found, now| match found.leave(now, who) {
+    pub(crate) async fn leave(
+        &self,
+        group: &Label,
+        identity: &GroupMemberIdentity,
+    ) -> Result<(), Kafka> {
+        self.ensure_coordinator().await?;
+        self.update_group(group, |_, live_group, now| match live_group.leave(now, identity) {
             Ok(effects) => (effects, Ok(())),
             Err(why) => (Effects::default(), Err(why)),
         })
@@ -258,91 +264,101 @@ impl Groups {
     pub(crate) async fn commit(
         &self,
         group: &Label,
-        (who, generation): (&Who, i32),
-        offsets: Vec<Offset>,
+        (identity, generation): (&GroupMemberIdentity, i32),
+        offsets: Vec<OffsetRecord>,
     ) -> Result<(), Kafka> {
-        self.enter().await?;
-        let plants = self.0.control.plants();
-        let may = self.look(group, |found, now| found.may_commit(now, who, generation));
-        if !plants.old_generation_commits {
-            may?;
+        self.ensure_coordinator().await?;
+        let bugs = self.0.control.bugs();
+        let checked = self.inspect_group(group, |live_group, now| {
+            live_group.check_commit(now, identity, generation)
+        });
+        if !bugs.old_generation_commits {
+            checked?;
         }
-        let by = (generation >= 0 || !who.id.is_empty()).then(|| (who.id.clone(), generation));
+        let by =
+            (generation >= 0 || !identity.id.is_empty()).then(|| (identity.id.clone(), generation));
         let entry = Entry::Commit { group: group.clone(), by, offsets: List(offsets) };
-        if plants.commit_before_log {
+        if bugs.commit_before_log {
             let control = self.0.control.clone();
-            let logs = async move {
-                let _ = control.log_group(&entry).await;
+            let append = async move {
+                let _ = control.append_group_entry(&entry).await;
             };
-            drop(self.0.thread.spawn("group_log", logs));
+            drop(self.0.thread.spawn("group_log", append));
             return Ok(());
         }
-        self.0.control.log_group(&entry).await
+        self.0.control.append_group_entry(&entry).await
     }
 
     /// Returns a group's stored state, including every offset commit that was acknowledged before
     /// the call.
-    pub(crate) async fn reached(&self, group: &Label) -> Result<Option<Kept>, Kafka> {
-        if !self.0.control.plants().offsets_read_anywhere {
-            self.enter().await?;
-            self.0.control.up_to_date().await?;
+    pub(crate) async fn fetch_offsets(&self, group: &Label) -> Result<Option<StoredGroup>, Kafka> {
+        if !self.0.control.bugs().offsets_read_anywhere {
+            self.ensure_coordinator().await?;
+            self.0.control.read_barrier().await?;
         }
-        Ok(self.0.control.ledger().with(|ledger| ledger.get(group).cloned()))
+        Ok(self.0.control.group_store().with(|store| store.get(group).cloned()))
     }
 
     /// Describes a group, or returns `None` if it does not exist.
-    pub(crate) async fn describe(&self, group: &Label) -> Result<Option<Described>, Kafka> {
-        self.enter().await?;
-        if self.0.control.ledger().with(|ledger| ledger.get(group).is_none()) {
+    pub(crate) async fn describe(&self, group: &Label) -> Result<Option<GroupDescription>, Kafka> {
+        self.ensure_coordinator().await?;
+        if self.0.control.group_store().with(|store| store.get(group).is_none()) {
             return Ok(None);
         }
-        Ok(self.look(group, |found, _| {
-            let (kind, protocol, members) = found.described();
-            let members = members.into_iter().map(|(seat, said)| (seat.clone(), said)).collect();
-            let kind = kind.clone();
+        Ok(self.inspect_group(group, |live_group, _| {
+            let (protocol_type, protocol, members) = live_group.describe();
+            let members = members
+                .into_iter()
+                .map(|(metadata, protocol_metadata)| (metadata.clone(), protocol_metadata))
+                .collect();
+            let protocol_type = protocol_type.clone();
             let protocol = protocol.clone();
-            Some(Described { state: found.state(), kind, protocol, members })
+            Some(GroupDescription { state: live_group.state(), protocol_type, protocol, members })
         }))
     }
 
     /// Returns the name, protocol type and state of every group.
     pub(crate) async fn list(&self) -> Result<Vec<(Label, Label, &'static str)>, Kafka> {
-        self.enter().await?;
-        let known = |kept: &Kept| kept.roster.kind.clone();
-        let all: Vec<(Label, Label)> = self.0.control.ledger().with(|ledger| {
-            ledger.all().map(|(group, kept)| (group.clone(), known(kept))).collect()
+        self.ensure_coordinator().await?;
+        let protocol_type_of = |stored: &StoredGroup| stored.metadata.protocol_type.clone();
+        let all: Vec<(Label, Label)> = self.0.control.group_store().with(|store| {
+            store.all().map(|(group, stored)| (group.clone(), protocol_type_of(stored))).collect()
         });
-        let state = |group: &Label| self.look(group, |found, _| found.state());
-        Ok(all.into_iter().map(|(group, kind)| (group.clone(), kind, state(&group))).collect())
+        let state = |group: &Label| self.inspect_group(group, |live_group, _| live_group.state());
+        Ok(all
+            .into_iter()
+            .map(|(group, protocol_type)| (group.clone(), protocol_type, state(&group)))
+            .collect())
     }
 
     /// Returns the topics that a group's members subscribe to. Only subscriptions in Kafka's
     /// consumer protocol are understood.
-    pub(crate) async fn subscribed(&self, group: &Label) -> Result<BTreeSet<String>, Kafka> {
-        let described = self.describe(group).await?.ok_or(Kafka::GroupIdNotFound)?;
-        let said = described.members.iter().filter(|_| &*described.kind == "consumer");
-        Ok(said.flat_map(|(_, said)| subscription::topics(said)).collect())
+    pub(crate) async fn subscribed_topics(&self, group: &Label) -> Result<BTreeSet<String>, Kafka> {
+        let description = self.describe(group).await?.ok_or(Kafka::GroupIdNotFound)?;
+        let metadata =
+            description.members.iter().filter(|_| &*description.protocol_type == "consumer");
+        Ok(metadata.flat_map(|(_, metadata)| subscription::topics(metadata)).collect())
     }
 
     /// Deletes one group, for DeleteGroups.
     pub(crate) async fn delete(&self, group: &Label) -> Result<(), Kafka> {
-        self.enter().await?;
-        if !self.look(group, |found, _| found.is_empty()) {
+        self.ensure_coordinator().await?;
+        if !self.inspect_group(group, |live_group, _| live_group.is_empty()) {
             return Err(Kafka::NonEmptyGroup);
         }
-        self.0.control.log_group(&Entry::Delete { group: group.clone() }).await?;
-        self.0.office.lock().forget(group, Kafka::GroupIdNotFound);
+        self.0.control.append_group_entry(&Entry::Delete { group: group.clone() }).await?;
+        self.0.coordinator.lock().evict(group, Kafka::GroupIdNotFound);
         Ok(())
     }
 
     /// Handles OffsetDelete.
-    pub(crate) async fn forget(
+    pub(crate) async fn delete_offsets(
         &self,
         group: &Label,
-        places: Vec<(Label, u32)>,
+        partitions: Vec<(Label, u32)>,
     ) -> Result<(), Kafka> {
-        self.enter().await?;
-        let entry = Entry::Forget { group: group.clone(), places: List(places) };
-        self.0.control.log_group(&entry).await
+        self.ensure_coordinator().await?;
+        let entry = Entry::Forget { group: group.clone(), places: List(partitions) };
+        self.0.control.append_group_entry(&entry).await
     }
 }

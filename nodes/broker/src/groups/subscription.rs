@@ -8,17 +8,17 @@
 use bytes::Buf;
 
 /// Returns the topics that a member subscribes to.
-pub(super) fn topics(mut said: &[u8]) -> Vec<String> {
+pub(super) fn topics(mut metadata: &[u8]) -> Vec<String> {
     let mut read = || {
-        said.try_get_i16().ok()?;
-        let count = usize::try_from(said.try_get_i32().ok()?).ok()?;
-        let one = |_| {
-            let length = usize::try_from(said.try_get_i16().ok()?).ok()?;
-            let name = said.split_off(..length)?;
+        metadata.try_get_i16().ok()?;
+        let count = usize::try_from(metadata.try_get_i32().ok()?).ok()?;
+        let read_topic = |_| {
+            let length = usize::try_from(metadata.try_get_i16().ok()?).ok()?;
+            let name = metadata.split_off(..length)?;
             std::str::from_utf8(name).ok().map(str::to_string)
         };
         // Each topic takes at least two bytes, which bounds the loop.
-        (0..count).map(one).collect::<Option<Vec<String>>>()
+        (0..count).map(read_topic).collect::<Option<Vec<String>>>()
     };
     read().unwrap_or_default()
 }
@@ -29,10 +29,10 @@ mod tests {
 
     #[test]
     fn topics_are_parsed_and_malformed_metadata_yields_none() {
-        let said = b"\0\x01\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff\0\0\0\0";
-        assert_eq!(topics(said), ["a", "bc"]);
-        for cut in 0..13 {
-            assert!(topics(&said[..cut]).is_empty(), "{cut}");
+        let metadata = b"\0\x01\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff\0\0\0\0";
+        assert_eq!(topics(metadata), ["a", "bc"]);
+        for len in 0..13 {
+            assert!(topics(&metadata[..len]).is_empty(), "{len}");
         }
         assert!(topics(b"\0\0\x7f\xff\xff\xff\0\x01a").is_empty());
     }

@@ -42,26 +42,26 @@ use crate::config::{Own, WalCommit, WalProfile};
 use crate::event::BrokerEvent;
 
 /// The delay between attempts to write to a full disk.
-const ROOM_PAUSE: Duration = Duration::from_millis(50);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long a log must be idle before it writes a durability marker.
-const REST: Duration = Duration::from_millis(100);
+const IDLE_MARKER_DELAY: Duration = Duration::from_millis(100);
 
 /// The queue, commit and fsync limits of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Profile {
+pub(crate) struct CommitProfile {
     /// The maximum number of queued batches.
-    pub(crate) queue: u64,
+    pub(crate) max_queued: u64,
     /// The maximum number of batches per commit.
-    pub(crate) batch: u64,
+    pub(crate) max_batches: u64,
     /// The maximum number of bytes per commit.
-    pub(crate) bytes: u64,
+    pub(crate) max_bytes: u64,
     /// How long the first queued batch waits for others. `None` except in `window` mode.
-    pub(crate) wait: Option<Duration>,
+    pub(crate) linger: Option<Duration>,
     /// The number of written records that triggers an fsync, or 0 for no limit.
-    pub(crate) flush: u64,
+    pub(crate) flush_records: u64,
     /// The maximum time that a written record waits for an fsync.
-    pub(crate) flush_wait: Option<Duration>,
+    pub(crate) flush_interval: Option<Duration>,
 }
 
 /// Tracks records that are written but not yet fsynced.
@@ -71,55 +71,56 @@ pub(crate) struct Unsynced {
     since: Option<Mono>,
 }
 
-impl Profile {
+impl CommitProfile {
     /// Builds the commit profile from the broker's settings.
-    pub(crate) fn of(own: &Own) -> Profile {
-        let (queue, batch, megabytes, wait) = match own.wal_profile {
+    pub(crate) fn of(settings: &Own) -> CommitProfile {
+        let (queue, batch, megabytes, wait) = match settings.wal_profile {
             WalProfile::Low => (2_500, 500, 5, 20),
             WalProfile::Medium => (10_000, 2_000, 15, 10),
             WalProfile::High => (50_000, 10_000, 50, 100),
             WalProfile::Ultra => (100_000, 20_000, 100, 100),
         };
-        let queue = if own.wal_queue == 0 { queue } else { own.wal_queue };
-        let wait = match own.wal_wait {
+        let queue = if settings.wal_queue == 0 { queue } else { settings.wal_queue };
+        let wait = match settings.wal_wait {
             Duration::ZERO => Duration::from_millis(wait),
             wait => wait,
         };
-        let window = own.wal_commit == WalCommit::Window;
-        let flush_wait = (!own.log_flush_interval.is_zero()).then_some(own.log_flush_interval);
-        Profile {
-            queue,
-            batch,
-            bytes: megabytes * 1_000_000,
-            wait: window.then_some(wait),
-            flush: own.log_flush_messages,
-            flush_wait,
+        let window = settings.wal_commit == WalCommit::Window;
+        let flush_wait =
+            (!settings.log_flush_interval.is_zero()).then_some(settings.log_flush_interval);
+        CommitProfile {
+            max_queued: queue,
+            max_batches: batch,
+            max_bytes: megabytes * 1_000_000,
+            linger: window.then_some(wait),
+            flush_records: settings.log_flush_messages,
+            flush_interval: flush_wait,
         }
     }
 
     /// Whether appends must wait because the queue holds the bytes of two full commits.
-    fn is_flooded(&self, state: &State) -> bool {
-        state.waiting_bytes >= 2 * self.bytes
+    fn needs_backpressure(&self, state: &State) -> bool {
+        state.queued_bytes >= 2 * self.max_bytes
     }
 
     /// Whether the queue holds enough for a full commit.
     pub(crate) fn is_full(&self, state: &State) -> bool {
-        state.waiting as u64 >= self.batch || state.waiting_bytes >= self.bytes
+        state.queued as u64 >= self.max_batches || state.queued_bytes >= self.max_bytes
     }
 }
 
 /// The commit task's next action.
-enum Next {
+enum Action {
     Commit,
-    Cut,
+    Truncate,
     /// Waits for a wake-up, or until the given timeout.
     Wait(Option<Duration>),
-    End,
+    Exit,
 }
 
 /// Commits until the log is closed or fails.
 pub(crate) async fn run(inner: Arc<Inner>, mut writer: Writer) {
-    while let Some(outcome) = inner.turn(&mut writer).await {
+    while let Some(outcome) = inner.step(&mut writer).await {
         if let Err(error) = outcome {
             inner.fail(&error);
             break;
@@ -130,53 +131,53 @@ pub(crate) async fn run(inner: Arc<Inner>, mut writer: Writer) {
 }
 
 impl Inner {
-    fn next(&self) -> Next {
+    fn next_action(&self) -> Action {
         let state = self.state();
-        if state.cut.is_some() {
-            return Next::Cut;
+        if state.pending_truncation.is_some() {
+            return Action::Truncate;
         }
         // A closed log does not wait for an operator to free disk space.
-        if state.waiting == 0 || (state.closed && state.no_room) {
-            return if state.closed { Next::End } else { Next::Wait(None) };
+        if state.queued == 0 || (state.closed && state.disk_full) {
+            return if state.closed { Action::Exit } else { Action::Wait(None) };
         }
-        let Some(wait) = self.profile.wait else { return Next::Commit };
-        let waited = self.host.now().since(state.waiting_since);
+        let Some(wait) = self.profile.linger else { return Action::Commit };
+        let waited = self.host.now().since(state.queued_since);
         match wait.checked_sub(waited) {
             Some(left) if !left.is_zero() && !state.closed && !self.profile.is_full(&state) => {
-                Next::Wait(Some(left))
+                Action::Wait(Some(left))
             }
-            _ => Next::Commit,
+            _ => Action::Commit,
         }
     }
 
     /// Performs the commit task's next action, or waits for work. Returns `None` when the task
     /// should exit.
-    pub(crate) async fn turn(&self, writer: &mut Writer) -> Option<io::Result<()>> {
-        let marks = writer.owes_mark() && !self.plants.rests_unmarked;
-        match self.next() {
-            Next::End if self.unsynced.lock().records > 0 => Some(self.flush(writer).await),
-            Next::End if marks => Some(self.mark(writer).await),
-            Next::End => None,
-            Next::Commit => Some(self.commit(writer).await),
-            Next::Cut => Some(self.cut(writer).await),
-            Next::Wait(None) if self.flush_due().is_some() => {
-                let left = self.flush_due().unwrap_or_default();
+    pub(crate) async fn step(&self, writer: &mut Writer) -> Option<io::Result<()>> {
+        let needs_marker = writer.needs_marker() && !self.plants.rests_unmarked;
+        match self.next_action() {
+            Action::Exit if self.unsynced.lock().records > 0 => Some(self.flush(writer).await),
+            Action::Exit if needs_marker => Some(self.write_marker(writer).await),
+            Action::Exit => None,
+            Action::Commit => Some(self.commit(writer).await),
+            Action::Truncate => Some(self.run_truncation(writer).await),
+            Action::Wait(None) if self.time_until_flush().is_some() => {
+                let left = self.time_until_flush().unwrap_or_default();
                 match self.host.clock().within(left, self.wake.notified()).await {
                     Some(()) => Some(Ok(())),
                     None => Some(self.flush(writer).await),
                 }
             }
-            Next::Wait(None) if marks => {
-                match self.host.clock().within(REST, self.wake.notified()).await {
+            Action::Wait(None) if needs_marker => {
+                match self.host.clock().within(IDLE_MARKER_DELAY, self.wake.notified()).await {
                     Some(()) => Some(Ok(())),
-                    None => Some(self.mark(writer).await),
+                    None => Some(self.write_marker(writer).await),
                 }
             }
-            Next::Wait(None) => {
+            Action::Wait(None) => {
                 self.wake.notified().await;
                 Some(Ok(()))
             }
-            Next::Wait(Some(left)) => {
+            Action::Wait(Some(left)) => {
                 let _ = self.host.clock().within(left, self.wake.notified()).await;
                 Some(Ok(()))
             }
@@ -185,13 +186,13 @@ impl Inner {
 
     /// Waits while the queue holds too many bytes. Returns early if the disk is full or the log has
     /// stopped, and the append then reports the error.
-    pub(super) async fn has_room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         loop {
             let drained = self.drained.notified();
             {
                 let state = self.state();
-                let moves = !state.no_room && state.refuses().is_none();
-                if !moves || !self.profile.is_flooded(&state) {
+                let can_progress = !state.disk_full && state.stop_reason().is_none();
+                if !can_progress || !self.profile.needs_backpressure(&state) {
                     return;
                 }
             }
@@ -205,22 +206,22 @@ impl Inner {
         let mut state = self.state();
         state.failed = Some((error.kind(), error.to_string()));
         let waiters = std::mem::take(&mut state.waiters);
-        let cut = state.cut.take();
+        let cut = state.pending_truncation.take();
         drop(state);
-        (self.told)(Progress::Failed(error.kind()));
+        (self.on_progress)(Progress::Failed(error.kind()));
         drop((waiters, cut));
     }
 
     /// Appends a marker that records how much of the segment is durable.
-    pub(super) async fn mark(&self, writer: &mut Writer) -> io::Result<()> {
+    pub(super) async fn write_marker(&self, writer: &mut Writer) -> io::Result<()> {
         let end = self.state().written;
-        match writer.mark(end).await {
+        match writer.append_marker(end).await {
             Err(error) if is_full(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
                 let mut state = self.state();
                 let segment = state.segments.last_mut().expect("a segment is open");
-                segment.mark(self.interval);
+                segment.add_marker(self.index_interval);
                 Ok(())
             }
         }
@@ -228,11 +229,11 @@ impl Inner {
 
     /// Takes one commit's batches from the queue and persists them.
     async fn commit(&self, writer: &mut Writer) -> io::Result<()> {
-        let held = self.queue.lock().await;
-        let waiting = (self.state().waiting as u64).min(self.profile.batch);
+        let guard = self.queue.lock().await;
+        let waiting = (self.state().queued as u64).min(self.profile.max_batches);
         self.thread.run(Work { kind: "queue_drain", bytes: waiting }, || ()).await;
-        let batches = self.state().take(self.profile.batch, self.profile.bytes);
-        drop(held);
+        let batches = self.state().take(self.profile.max_batches, self.profile.max_bytes);
+        drop(guard);
         self.persist(writer, &batches).await.map(drop)
     }
 
@@ -245,15 +246,15 @@ impl Inner {
         }
         let end = last.last() + 1;
         if self.plants.acked_at_write {
-            self.progress(end);
+            self.advance_durable(end);
         }
         let records = end - batches.first().map_or(end, Batch::first);
-        if self.owes_sync(u64::try_from(records).unwrap_or(0)) {
+        if self.record_write_and_check_fsync(u64::try_from(records).unwrap_or(0)) {
             self.sync(writer, count).await?;
         } else {
             self.host.emit(BrokerEvent::Unsynced { place: self.place.clone(), end });
         }
-        self.progress(end);
+        self.advance_durable(end);
         Ok(true)
     }
 
@@ -272,8 +273,8 @@ impl Inner {
     }
 
     /// Counts `records` newly written records and returns whether an fsync is due.
-    fn owes_sync(&self, records: u64) -> bool {
-        let Profile { flush, flush_wait, .. } = self.profile;
+    fn record_write_and_check_fsync(&self, records: u64) -> bool {
+        let CommitProfile { flush_records: flush, flush_interval: flush_wait, .. } = self.profile;
         if flush == 1 {
             return true;
         }
@@ -286,20 +287,20 @@ impl Inner {
     }
 
     /// Returns the time until the next interval-based fsync, or `None` if none is pending.
-    fn flush_due(&self) -> Option<Duration> {
-        let waits = self.profile.flush_wait?;
+    fn time_until_flush(&self) -> Option<Duration> {
+        let interval = self.profile.flush_interval?;
         let since = self.unsynced.lock().since?;
-        Some(waits.saturating_sub(self.host.now().since(since)))
+        Some(interval.saturating_sub(self.host.now().since(since)))
     }
 
-    fn progress(&self, end: i64) {
+    fn advance_durable(&self, end: i64) {
         let mut state = self.state();
         let before = state.durable;
-        state.became_durable(end);
+        state.advance_durable(end);
         let durable = state.durable;
         drop(state);
         if durable > before {
-            (self.told)(Progress::Durable(durable));
+            (self.on_progress)(Progress::Durable(durable));
         }
     }
 
@@ -314,18 +315,18 @@ impl Inner {
             } else {
                 let upto =
                     roll.map_or(rest.len(), |base| rest.partition_point(|b| b.first() < base));
-                let marks = writer.append(&rest[..upto]).await;
-                marks.map(|marks| self.written(&rest[..upto], &marks))
+                let markers = writer.append(&rest[..upto]).await;
+                markers.map(|markers| self.record_written(&rest[..upto], &markers))
             };
             match attempt {
                 Ok(count) => {
-                    if std::mem::take(&mut self.state().no_room) {
+                    if std::mem::take(&mut self.state().disk_full) {
                         self.host.emit(BrokerEvent::LogRoom { place: self.place.clone() });
                     }
                     rest = &rest[count..];
                 }
                 Err(error) if is_full(&error) => {
-                    if !self.room(rest).await {
+                    if !self.wait_for_disk_space(rest).await {
                         return Ok(false);
                     }
                 }
@@ -337,36 +338,36 @@ impl Inner {
 
     /// Sleeps before retrying a write to a full disk. If the log is closed or has a truncation
     /// pending, requeues `rest` and returns false instead.
-    async fn room(&self, rest: &[Batch]) -> bool {
+    async fn wait_for_disk_space(&self, rest: &[Batch]) -> bool {
         {
             let mut state = self.state();
-            if !std::mem::replace(&mut state.no_room, true) {
+            if !std::mem::replace(&mut state.disk_full, true) {
                 self.host.emit(BrokerEvent::LogFull { place: self.place.clone() });
             }
             self.drained.notify_waiters();
-            if state.closed || state.cut.is_some() {
-                state.give_back(rest);
+            if state.closed || state.pending_truncation.is_some() {
+                state.requeue(rest);
                 return false;
             }
         }
-        self.host.clock().sleep(ROOM_PAUSE).await;
+        self.host.clock().sleep(DISK_FULL_RETRY_DELAY).await;
         true
     }
 
     /// Closes the active segment and starts a new one at `base`.
     async fn roll(&self, writer: &mut Writer, base: i64) -> io::Result<()> {
-        if writer.open.is_some() {
+        if writer.active.is_some() {
             let (from, index) = {
                 let state = self.state();
-                let left =
+                let active =
                     state.segments.last().expect("the active segment is in the segment list");
                 let (_, producers) = state.rolls.front().expect("a segment roll is pending");
-                let epochs = state.epochs.within(left.base, left.end);
-                (left.base, left.encode(epochs, producers))
+                let epochs = state.epochs.within(active.base, active.end);
+                (active.base, active.encode(epochs, producers))
             };
-            writer.leave(from, index).await?;
+            writer.close_segment(from, index).await?;
         }
-        let segment = writer.begin(base).await?;
+        let segment = writer.create_segment(base).await?;
         let mut state = self.state();
         state.segments.push(segment);
         state.rolls.pop_front();
@@ -375,20 +376,20 @@ impl Inner {
 
     /// Updates the index after a write and returns the number of batches. `markers` holds the
     /// indices of the batches that a marker precedes.
-    fn written(&self, batches: &[Batch], marks: &[usize]) -> usize {
+    fn record_written(&self, batches: &[Batch], markers: &[usize]) -> usize {
         let mut state = self.state();
-        let mut marks = marks.iter().peekable();
+        let mut markers = markers.iter().peekable();
         let segment = state.segments.last_mut().expect("a segment is open");
         for (i, batch) in batches.iter().enumerate() {
-            if marks.next_if_eq(&&i).is_some() {
-                segment.mark(self.interval);
+            if markers.next_if_eq(&&i).is_some() {
+                segment.add_marker(self.index_interval);
             }
-            segment.batch(batch);
+            segment.add_batch(batch);
         }
         let end = segment.end;
         state.written = end;
-        state.forget();
-        self.leave(state);
+        state.trim_cache();
+        self.unlock_and_evict(state);
         batches.len()
     }
 }

@@ -18,7 +18,7 @@ impl Epochs {
 
     /// Assigns `epoch` to the records from `offset` on. Returns false if it is older than the
     /// latest epoch.
-    pub(crate) fn note(&mut self, epoch: i32, offset: i64) -> bool {
+    pub(crate) fn assign(&mut self, epoch: i32, offset: i64) -> bool {
         let last = self.last();
         if epoch > last {
             self.0.push((epoch, offset));
@@ -34,7 +34,7 @@ impl Epochs {
     }
 
     /// Removes the epochs that start at or after `end`.
-    pub(crate) fn cut(&mut self, end: i64) {
+    pub(crate) fn truncate_from_end(&mut self, end: i64) {
         let keep = self.0.partition_point(|(_, start)| *start < end);
         self.0.truncate(keep);
     }
@@ -46,7 +46,7 @@ impl Epochs {
 
     /// Removes old epochs when the first segment now starts at `base`. Keeps the epoch of the
     /// record before `base`, to detect a replica that has an earlier epoch there.
-    pub(crate) fn begin(&mut self, base: i64) {
+    pub(crate) fn truncate_from_start(&mut self, base: i64) {
         let before = self.0.partition_point(|(_, start)| *start < base);
         self.0.drain(..before.saturating_sub(1));
     }
@@ -81,13 +81,13 @@ mod tests {
         let mut epochs = Epochs::default();
         assert_eq!(epochs.end_of(3, 0, 0), (3, 0));
         for (epoch, offset) in [(2, 0), (2, 5), (4, 10), (7, 12)] {
-            assert!(epochs.note(epoch, offset));
+            assert!(epochs.assign(epoch, offset));
         }
-        assert!(!epochs.note(6, 20));
-        let asked: Vec<_> = (1..=8).map(|epoch| epochs.end_of(epoch, 0, 20)).collect();
-        assert_eq!(asked[..3], [(1, 0), (2, 10), (2, 10)]);
-        assert_eq!(asked[3..], [(4, 12), (4, 12), (4, 12), (7, 20), (7, 20)]);
-        epochs.cut(12);
+        assert!(!epochs.assign(6, 20));
+        let ends: Vec<_> = (1..=8).map(|epoch| epochs.end_of(epoch, 0, 20)).collect();
+        assert_eq!(ends[..3], [(1, 0), (2, 10), (2, 10)]);
+        assert_eq!(ends[3..], [(4, 12), (4, 12), (4, 12), (7, 20), (7, 20)]);
+        epochs.truncate_from_end(12);
         assert_eq!((epochs.last(), epochs.end_of(7, 0, 12)), (4, (4, 12)));
     }
 
@@ -99,23 +99,23 @@ mod tests {
             epoch in 0i32..30,
         ) {
             let mut epochs = Epochs::default();
-            let mut plain = Vec::new();
+            let mut model = Vec::new();
             let mut now = 0;
-            for (rise, count) in steps {
-                now += rise;
-                prop_assert!(epochs.note(now, plain.len() as i64));
-                plain.extend((0..count).map(|_| now));
+            for (epoch_step, count) in steps {
+                now += epoch_step;
+                prop_assert!(epochs.assign(now, model.len() as i64));
+                model.extend((0..count).map(|_| now));
             }
-            plain.truncate(cut as usize);
-            epochs.cut(cut.min(plain.len() as i64));
-            let end = plain.len() as i64;
-            for (i, of) in plain.iter().enumerate() {
+            model.truncate(cut as usize);
+            epochs.truncate_from_end(cut.min(model.len() as i64));
+            let end = model.len() as i64;
+            for (i, of) in model.iter().enumerate() {
                 prop_assert_eq!(epochs.at(i as i64), *of);
             }
-            let ends = plain.iter().position(|of| *of > epoch).map_or(end, |i| i as i64);
-            let floor = plain.iter().rfind(|of| **of <= epoch).copied();
-            let wanted = floor.map_or((epoch, 0), |of| (of, ends));
-            prop_assert_eq!(epochs.end_of(epoch, 0, end), wanted);
+            let ends = model.iter().position(|of| *of > epoch).map_or(end, |i| i as i64);
+            let floor = model.iter().rfind(|of| **of <= epoch).copied();
+            let expected = floor.map_or((epoch, 0), |of| (of, ends));
+            prop_assert_eq!(epochs.end_of(epoch, 0, end), expected);
         }
     }
 }

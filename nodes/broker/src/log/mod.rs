@@ -15,7 +15,6 @@
 //! `epochs`, `policy` and `producers` do no I/O.
 
 mod commit;
-mod cut;
 mod epochs;
 mod frame;
 mod policy;
@@ -27,6 +26,7 @@ mod scan;
 mod segment;
 mod start;
 mod state;
+mod truncate;
 mod writer;
 
 use std::io::{self, ErrorKind};
@@ -40,15 +40,15 @@ use crate::batch::{Batch, Limits};
 use crate::config::{Backpressure, Own};
 use crate::event::BrokerEvent;
 use crate::hot_log::HotLog;
-use crate::place::Place;
+use crate::place::PartitionId;
 use crate::rules::Plants;
-use commit::{Profile, Unsynced};
-use cut::Cut;
-pub(crate) use policy::{Closed, Policy};
+use commit::{CommitProfile, Unsynced};
+pub(crate) use policy::{ClosedSegment, Policy};
 use producers::{Admission, Producers};
-use recent::Holder;
-pub(crate) use recent::Recent;
+pub(crate) use recent::CacheBudget;
+use recent::Evictable;
 use state::State;
+use truncate::Truncation;
 use writer::Writer;
 
 /// A notification from a log, sent after each commit, on failure and on a policy change.
@@ -59,11 +59,11 @@ pub(crate) enum Progress {
     /// A write or fsync failed. No further records will become durable.
     Failed(ErrorKind),
     /// The log has a new retention policy that may delete segments.
-    Governed,
+    RetentionEnabled,
 }
 
 /// The callback that receives a log's [`Progress`]. It must not hold a strong reference to the log.
-pub(crate) type Told = Arc<dyn Fn(Progress) + Send + Sync>;
+pub(crate) type ProgressCallback = Arc<dyn Fn(Progress) + Send + Sync>;
 
 /// The offsets of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,18 +73,18 @@ pub(crate) struct Appended {
     /// The offset of the batch's last record.
     pub(crate) last: i64,
     /// Whether the batch duplicates one that was already in the log.
-    pub(crate) repeated: bool,
+    pub(crate) duplicate: bool,
 }
 
 /// The reason that a batch was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum AppendError {
     /// Another task holds the queue lock.
     QueueBusy,
     /// The queue has reached its maximum number of batches.
     QueueFull,
     /// The disk is full.
-    NoRoom,
+    DiskFull,
     /// The sequence number is not the next one expected from the producer.
     OutOfOrderSequence,
     /// The producer is unknown, and the batch does not start at sequence number 0.
@@ -97,23 +97,23 @@ pub(crate) enum Refusal {
     Failed(ErrorKind),
 }
 
-impl Refusal {
+impl AppendError {
     /// Returns the Kafka error and a keyword for the reason. Transient failures map to errors that
     /// clients retry.
-    pub(crate) fn told(self) -> (Kafka, &'static str) {
+    pub(crate) fn code_and_reason(self) -> (Kafka, &'static str) {
         match self {
-            Refusal::QueueBusy => (Kafka::KafkaStorageError, "queue_busy"),
-            Refusal::QueueFull => (Kafka::KafkaStorageError, "queue_full"),
-            Refusal::NoRoom => (Kafka::KafkaStorageError, "no_room"),
-            Refusal::Failed(_) => (Kafka::KafkaStorageError, "log_failed"),
-            Refusal::OutOfOrderSequence => {
+            AppendError::QueueBusy => (Kafka::KafkaStorageError, "queue_busy"),
+            AppendError::QueueFull => (Kafka::KafkaStorageError, "queue_full"),
+            AppendError::DiskFull => (Kafka::KafkaStorageError, "no_room"),
+            AppendError::Failed(_) => (Kafka::KafkaStorageError, "log_failed"),
+            AppendError::OutOfOrderSequence => {
                 (Kafka::OutOfOrderSequenceNumber, "out_of_order_sequence")
             }
-            Refusal::UnknownProducer => (Kafka::UnknownProducerId, "unknown_producer"),
-            Refusal::InvalidProducerEpoch => {
+            AppendError::UnknownProducer => (Kafka::UnknownProducerId, "unknown_producer"),
+            AppendError::InvalidProducerEpoch => {
                 (Kafka::InvalidProducerEpoch, "invalid_producer_epoch")
             }
-            Refusal::StaleEpoch => (Kafka::NotLeaderOrFollower, "stale_epoch"),
+            AppendError::StaleEpoch => (Kafka::NotLeaderOrFollower, "stale_epoch"),
         }
     }
 }
@@ -128,16 +128,16 @@ pub(crate) struct Log {
 struct Inner {
     host: Host,
     thread: Thread,
-    place: Place,
+    place: PartitionId,
     hot: HotLog,
-    told: Told,
-    profile: Profile,
+    on_progress: ProgressCallback,
+    profile: CommitProfile,
     /// Records that are written but not yet fsynced, if the settings allow deferred fsyncs.
     unsynced: Mutex<Unsynced>,
     /// The number of bytes between entries of a segment's index.
-    interval: u64,
+    index_interval: u64,
     limits: Limits,
-    refuses_if_held: bool,
+    rejects_if_locked: bool,
     plants: Plants,
     /// The queue lock. It guards no data and only models the time for which it is held.
     queue: tokio::sync::Mutex<()>,
@@ -146,9 +146,9 @@ struct Inner {
     /// Notified when the queue shrinks or can no longer make progress.
     drained: Notify,
     /// Held while deleting or truncating segments.
-    front: tokio::sync::Mutex<()>,
+    segments_lock: tokio::sync::Mutex<()>,
     state: Mutex<State>,
-    committing: Mutex<Option<Task>>,
+    commit_task: Mutex<Option<Task>>,
 }
 
 impl Inner {
@@ -159,66 +159,67 @@ impl Inner {
     /// Recovers the log from disk. Returns its state and a writer positioned at its end.
     async fn open(
         host: &Host,
-        place: &Place,
-        own: &Own,
+        place: &PartitionId,
+        settings: &Own,
         hot: &HotLog,
-        told: Told,
+        on_progress: ProgressCallback,
     ) -> io::Result<(Inner, Writer)> {
         let plants = Plants::of(host);
         let thread = host.thread("log");
-        let salts = host.rng("log_salt", u64::from(segment::place_sum(place)));
-        let how = (own.index_interval.0, salts);
-        let producers = Producers::new(own.max_producers, plants);
-        let found = recover::recover(&host.disk(), &thread, place, how, producers).await?;
+        let salts = host.rng("log_salt", u64::from(segment::partition_crc(place)));
+        let writer_config = (settings.index_interval.0, salts);
+        let producers = Producers::new(settings.max_producers, plants);
+        let found =
+            recover::recover(&host.disk(), &thread, place, writer_config, producers).await?;
         let recover::Recovered { writer, mut start, segments, replay, torn } = found;
         let claim = host.memory().claim("log_recent", 0).ok();
         if plants.deleted_comes_back {
             start.first = start.base;
         }
         let state = State::new(start, segments, replay.epochs, replay.producers);
-        let mut state = state.claimed(claim);
-        state.policy = Policy::of(own);
+        let mut state = state.with_reservation(claim);
+        state.policy = Policy::of(settings);
         let place = place.clone();
         let start = state.start;
         let end = state.end;
-        host.emit(BrokerEvent::LogOpened { place, start, end, torn, read: replay.read });
+        host.emit(BrokerEvent::LogOpened { place, start, end, torn, read: replay.batches_read });
         let inner = Inner {
             host: host.clone(),
             thread,
             place: writer.place.clone(),
             hot: hot.clone(),
-            told,
-            profile: Profile::of(own),
+            on_progress,
+            profile: CommitProfile::of(settings),
             unsynced: Mutex::default(),
-            interval: own.index_interval.0,
-            limits: Limits::of(own),
-            refuses_if_held: own.backpressure == Backpressure::TryLock,
+            index_interval: settings.index_interval.0,
+            limits: Limits::of(settings),
+            rejects_if_locked: settings.backpressure == Backpressure::TryLock,
             plants,
             queue: tokio::sync::Mutex::new(()),
             wake: Notify::new(),
             drained: Notify::new(),
-            front: tokio::sync::Mutex::new(()),
+            segments_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(state),
-            committing: Mutex::new(None),
+            commit_task: Mutex::new(None),
         };
         Ok((inner, writer))
     }
 
     /// Releases the state lock after an append. If the batch cache is over budget, evicts from the
     /// logs that cache the most.
-    fn leave(&self, mut state: MutexGuard<'_, State>) {
-        let crowded = state.crowds();
+    fn unlock_and_evict(&self, mut state: MutexGuard<'_, State>) {
+        let full_cache = state.take_exceeded_budget();
         drop(state);
-        if let Some(recent) = crowded {
-            recent.balance();
+        if let Some(recent) = full_cache {
+            recent.evict_excess();
         }
     }
 
     /// Charges the CPU time spent holding the queue lock.
-    async fn hold(&self, thread: &Thread, bytes: u64) {
+    async fn charge_queue_hold(&self, thread: &Thread, bytes: u64) {
         thread.run(Work { kind: "queue_hold", bytes }, || ()).await;
         let end = self.state().end;
-        if let Some(line) = self.hot.held(&self.place, end, bytes) {
+        if let Some(line) = self.hot.log_under_lock(&self.place, end, bytes) {
             thread.run(line, || ()).await;
         }
     }
@@ -228,7 +229,7 @@ impl Inner {
         let clock = self.host.clock();
         state.push(batch, || clock.now());
         if leads || !self.plants.producers_not_rebuilt {
-            state.producers.note(batch);
+            state.producers.record(batch);
         }
         let header = batch.header();
         self.host.emit(BrokerEvent::Appended {
@@ -245,34 +246,34 @@ impl Inner {
     }
 
     /// Validates a producer's batch on the leader, assigns its offsets and queues it.
-    fn enqueue(&self, epoch: i32, batch: &Batch) -> Result<Appended, Refusal> {
+    fn enqueue(&self, epoch: i32, batch: &Batch) -> Result<Appended, AppendError> {
         let mut state = self.state();
-        if let Some(failure) = state.refuses() {
-            return Err(Refusal::Failed(failure));
+        if let Some(failure) = state.stop_reason() {
+            return Err(AppendError::Failed(failure));
         }
         if epoch < state.epochs.last() {
-            return Err(Refusal::StaleEpoch);
+            return Err(AppendError::StaleEpoch);
         }
-        if let Admission::Repeated(first, last) = state.producers.admit(batch.header())? {
-            return Ok(Appended { first, last, repeated: true });
+        if let Admission::Duplicate(first, last) = state.producers.admit(batch.header())? {
+            return Ok(Appended { first, last, duplicate: true });
         }
-        if state.no_room {
-            return Err(Refusal::NoRoom);
+        if state.disk_full {
+            return Err(AppendError::DiskFull);
         }
-        if state.waiting as u64 >= self.profile.queue {
-            return Err(Refusal::QueueFull);
+        if state.queued as u64 >= self.profile.max_queued {
+            return Err(AppendError::QueueFull);
         }
         let batch = batch.stamped(state.end, epoch);
         self.push(&mut state, &batch, true);
         self.wake_committer(&state);
-        self.leave(state);
-        Ok(Appended { first: batch.first(), last: batch.last(), repeated: false })
+        self.unlock_and_evict(state);
+        Ok(Appended { first: batch.first(), last: batch.last(), duplicate: false })
     }
 
     /// Wakes the commit task if the queue just became non-empty or holds a full commit. The task
     /// also checks the queue after each commit.
     fn wake_committer(&self, state: &State) {
-        if state.waiting == 1 || self.profile.is_full(state) {
+        if state.queued == 1 || self.profile.is_full(state) {
             self.wake.notify_one();
         }
     }
@@ -288,9 +289,9 @@ impl Inner {
     }
 }
 
-impl Holder for Inner {
-    fn give_up(&self, bytes: u64) {
-        self.state().give_up(bytes);
+impl Evictable for Inner {
+    fn evict(&self, bytes: u64) {
+        self.state().evict(bytes);
     }
 }
 
@@ -303,35 +304,35 @@ impl Log {
     /// `InvalidData` if durable data is corrupt, or any disk error.
     pub(crate) async fn open(
         host: &Host,
-        place: &Place,
-        own: &Own,
-        (hot, recent): (&HotLog, &Recent),
-        told: Told,
+        place: &PartitionId,
+        settings: &Own,
+        (hot, recent): (&HotLog, &CacheBudget),
+        on_progress: ProgressCallback,
     ) -> io::Result<Log> {
         let (tx, rx) = oneshot::channel();
         let thread = host.thread("log");
         let host = host.clone();
         let place = place.clone();
-        let own = own.clone();
+        let settings = settings.clone();
         let hot = hot.clone();
         thread.spawn("log_open", async move {
-            let _ = tx.send(Inner::open(&host, &place, &own, &hot, told).await);
+            let _ = tx.send(Inner::open(&host, &place, &settings, &hot, on_progress).await);
         });
         let gone = |_| Err(io::Error::other("the log was not opened"));
         let (inner, writer) = rx.await.unwrap_or_else(gone)?;
         let inner = Arc::new(inner);
         let holder = Arc::downgrade(&inner);
-        inner.state().sharing(recent.share(holder));
+        inner.state().set_cache_usage(recent.register(holder));
         let task = thread.spawn("log_commit", commit::run(inner.clone(), writer));
-        *inner.committing.lock() = Some(task);
+        *inner.commit_task.lock() = Some(task);
         Ok(Log { inner })
     }
 
     /// Sets the log's retention and segment policy.
-    pub(crate) fn govern(&self, policy: Policy) {
+    pub(crate) fn set_policy(&self, policy: Policy) {
         self.inner.state().policy = policy;
         if policy.deletes() {
-            (self.inner.told)(Progress::Governed);
+            (self.inner.on_progress)(Progress::RetentionEnabled);
         }
     }
 
@@ -371,12 +372,12 @@ impl Log {
 
     /// Returns the number of queued batches and the queue's capacity.
     pub(crate) fn queue_fill(&self) -> (u64, u64) {
-        (self.inner.state().waiting as u64, self.inner.profile.queue)
+        (self.inner.state().queued as u64, self.inner.profile.max_queued)
     }
 
     /// Waits until the queue can accept more bytes.
-    pub(crate) async fn has_room(&self) {
-        self.inner.has_room().await;
+    pub(crate) async fn wait_for_capacity(&self) {
+        self.inner.wait_for_capacity().await;
     }
 
     /// Appends a producer's batch as the leader for `epoch`. Returns once the batch has offsets and
@@ -389,15 +390,15 @@ impl Log {
         thread: &Thread,
         epoch: i32,
         batch: Batch,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendError> {
         let inner = &self.inner;
-        let held = match inner.refuses_if_held {
-            true => inner.queue.try_lock().map_err(|_| Refusal::QueueBusy)?,
+        let guard = match inner.rejects_if_locked {
+            true => inner.queue.try_lock().map_err(|_| AppendError::QueueBusy)?,
             false => inner.queue.lock().await,
         };
-        inner.hold(thread, batch.len()).await;
+        inner.charge_queue_hold(thread, batch.len()).await;
         let outcome = inner.enqueue(epoch, &batch);
-        drop(held);
+        drop(guard);
         outcome
     }
 
@@ -414,9 +415,9 @@ impl Log {
     ) -> io::Result<()> {
         let inner = &self.inner;
         let _held = inner.queue.lock().await;
-        inner.hold(thread, batches.iter().map(Batch::len).sum()).await;
+        inner.charge_queue_hold(thread, batches.iter().map(Batch::len).sum()).await;
         let mut state = inner.state();
-        if state.refuses().is_some() {
+        if state.stop_reason().is_some() {
             return Err(inner.error(&state));
         }
         for batch in &batches {
@@ -429,7 +430,7 @@ impl Log {
             inner.push(&mut state, batch, false);
             inner.wake_committer(&state);
         }
-        inner.leave(state);
+        inner.unlock_and_evict(state);
         Ok(())
     }
 
@@ -438,13 +439,13 @@ impl Log {
     /// # Errors
     /// `NotFound` if the log is truncated below `end`. Also fails if the log has failed or is
     /// closed.
-    pub(crate) async fn durable_to(&self, end: i64) -> io::Result<()> {
+    pub(crate) async fn wait_durable(&self, end: i64) -> io::Result<()> {
         let waiter = {
             let mut state = self.inner.state();
             if state.durable >= end {
                 return Ok(());
             }
-            if state.refuses().is_some() {
+            if state.stop_reason().is_some() {
                 return Err(self.inner.error(&state));
             }
             let (tx, rx) = oneshot::channel();
@@ -455,7 +456,7 @@ impl Log {
             return Ok(());
         }
         let state = self.inner.state();
-        match state.refuses() {
+        match state.stop_reason() {
             Some(_) => Err(self.inner.error(&state)),
             None => Err(io::Error::new(ErrorKind::NotFound, format!("the log ends before {end}"))),
         }
@@ -468,20 +469,20 @@ impl Log {
     /// # Errors
     /// If the log has failed or is closed.
     pub(crate) async fn truncate(&self, end: i64) -> io::Result<i64> {
-        self.cut(|done| Cut { to: end, anew: false, done }).await
+        self.request_truncation(|done| Truncation { to: end, reset: false, done }).await
     }
 
-    async fn cut(
+    async fn request_truncation(
         &self,
-        cut: impl FnOnce(oneshot::Sender<io::Result<i64>>) -> Cut,
+        cut: impl FnOnce(oneshot::Sender<io::Result<i64>>) -> Truncation,
     ) -> io::Result<i64> {
         let done = {
             let mut state = self.inner.state();
-            if state.refuses().is_some() {
+            if state.stop_reason().is_some() {
                 return Err(self.inner.error(&state));
             }
             let (tx, rx) = oneshot::channel();
-            state.cut = Some(cut(tx));
+            state.pending_truncation = Some(cut(tx));
             rx
         };
         self.inner.wake.notify_one();
@@ -495,11 +496,11 @@ impl Log {
     pub(crate) async fn close(&self) {
         self.inner.state().closed = true;
         self.inner.wake.notify_one();
-        let task = self.inner.committing.lock().take();
+        let task = self.inner.commit_task.lock().take();
         if let Some(task) = task {
             task.join().await;
         }
-        drop(self.inner.front.lock().await);
+        drop(self.inner.segments_lock.lock().await);
     }
 }
 

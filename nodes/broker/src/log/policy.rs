@@ -21,12 +21,12 @@ pub(crate) struct Policy {
     /// size limit.
     pub(crate) retention_bytes: Option<u64>,
     /// The maximum segment size, in bytes.
-    pub(crate) segment: u64,
+    pub(crate) segment_bytes: u64,
 }
 
 /// A segment that no longer receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Closed {
+pub(crate) struct ClosedSegment {
     /// The offset of the segment's first record.
     pub(crate) base: i64,
     /// The offset after the segment's last record.
@@ -44,7 +44,7 @@ impl Policy {
         Policy {
             retention: Some(own.retention).filter(|age| !age.is_zero()),
             retention_bytes: Some(own.retention_bytes.0).filter(|bytes| *bytes > 0),
-            segment: own.segment.0,
+            segment_bytes: own.segment.0,
         }
     }
 
@@ -55,23 +55,23 @@ impl Policy {
 
     /// Returns the new log start offset, or `None` if nothing is to be deleted. `closed` lists the
     /// closed segments with their ages, oldest first, and `bytes` is the log's total size.
-    pub(crate) fn begins(
+    pub(crate) fn new_start_offset(
         &self,
-        closed: &[(Closed, Duration)],
+        closed: &[(ClosedSegment, Duration)],
         mut bytes: u64,
-        below: i64,
+        delete_limit: i64,
     ) -> Option<i64> {
-        let mut begins = None;
+        let mut start = None;
         for (segment, age) in closed {
-            let old = self.retention.is_some_and(|most| *age >= most);
+            let expired = self.retention.is_some_and(|limit| *age >= limit);
             let rest = bytes.saturating_sub(segment.bytes);
-            let many = self.retention_bytes.is_some_and(|most| rest >= most);
-            if segment.end > below || !(old || many) {
+            let over_size = self.retention_bytes.is_some_and(|limit| rest >= limit);
+            if segment.end > delete_limit || !(expired || over_size) {
                 break;
             }
-            (begins, bytes) = (Some(segment.end), rest);
+            (start, bytes) = (Some(segment.end), rest);
         }
-        begins
+        start
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
     use crate::config::own;
 
-    const NEVER: i64 = i64::MAX;
+    const NO_LIMIT: i64 = i64::MAX;
 
     fn policy(seconds: u64, bytes: u64) -> Policy {
         let age = format!("{seconds}s");
@@ -89,10 +89,10 @@ mod tests {
     }
 
     /// Builds segments of ten records and 100 bytes each, with the given ages in seconds.
-    fn closed(ages: &[u64]) -> Vec<(Closed, Duration)> {
+    fn closed(ages: &[u64]) -> Vec<(ClosedSegment, Duration)> {
         let one = |(i, age): (usize, &u64)| {
             let base = 10 * i as i64;
-            (Closed { base, end: base + 10, bytes: 100, salt: 0 }, Duration::from_secs(*age))
+            (ClosedSegment { base, end: base + 10, bytes: 100, salt: 0 }, Duration::from_secs(*age))
         };
         ages.iter().enumerate().map(one).collect()
     }
@@ -101,20 +101,20 @@ mod tests {
     fn default_policy_deletes_nothing() {
         let policy = Policy::of(&Own::default());
         assert!(!policy.deletes());
-        assert_eq!(policy.begins(&closed(&[u64::MAX / 2, 0]), u64::MAX, NEVER), None);
+        assert_eq!(policy.new_start_offset(&closed(&[u64::MAX / 2, 0]), u64::MAX, NO_LIMIT), None);
     }
 
     #[test]
     fn expired_segments_are_deleted_oldest_first() {
         let policy = policy(60, 0);
-        assert_eq!(policy.begins(&closed(&[80, 60, 59, 90]), 500, NEVER), Some(20));
+        assert_eq!(policy.new_start_offset(&closed(&[80, 60, 59, 90]), 500, NO_LIMIT), Some(20));
         assert_eq!(
-            policy.begins(&closed(&[10, 90]), 300, NEVER),
+            policy.new_start_offset(&closed(&[10, 90]), 300, NO_LIMIT),
             None,
             "deletion never leaves a gap"
         );
         assert_eq!(
-            policy.begins(&closed(&[80, 60]), 300, 19),
+            policy.new_start_offset(&closed(&[80, 60]), 300, 19),
             Some(10),
             "unreplicated records are kept"
         );
@@ -124,8 +124,8 @@ mod tests {
     fn size_retention_keeps_at_least_the_limit() {
         let policy = policy(0, 250);
         let ages = [0; 4];
-        assert_eq!(policy.begins(&closed(&ages), 450, NEVER), Some(20));
-        assert_eq!(policy.begins(&closed(&ages), 349, NEVER), None);
-        assert_eq!(policy.begins(&closed(&ages), 450, 9), None);
+        assert_eq!(policy.new_start_offset(&closed(&ages), 450, NO_LIMIT), Some(20));
+        assert_eq!(policy.new_start_offset(&closed(&ages), 349, NO_LIMIT), None);
+        assert_eq!(policy.new_start_offset(&closed(&ages), 450, 9), None);
     }
 }

@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::Refusal;
+use super::AppendError;
 use crate::batch::{Batch, Header};
 use crate::rules::Plants;
 
@@ -24,7 +24,7 @@ const WINDOW: usize = 5;
 
 /// The sequence numbers and offsets of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Written {
+struct BatchMetadata {
     sequence: i32,
     count: i32,
     first: i64,
@@ -35,7 +35,7 @@ struct Written {
 struct Producer {
     epoch: i16,
     /// The producer's most recent batches, oldest first. Never empty.
-    window: VecDeque<Written>,
+    window: VecDeque<BatchMetadata>,
 }
 
 /// The result of the sequence check for an accepted batch.
@@ -44,19 +44,19 @@ pub(crate) enum Admission {
     /// The batch is new and must be appended.
     New,
     /// The batch is already in the log, with these first and last offsets.
-    Repeated(i64, i64),
+    Duplicate(i64, i64),
 }
 
 /// The state of a partition's idempotent producers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
     /// Whether untracked producers may have written before the start of the log.
-    pub(crate) blank: bool,
-    most: usize,
+    pub(crate) incomplete: bool,
+    capacity: usize,
     plants: Plants,
-    all: BTreeMap<i64, Producer>,
+    by_id: BTreeMap<i64, Producer>,
     /// Maps each producer's last written offset to its id, for eviction.
-    latest: BTreeMap<i64, i64>,
+    by_last_offset: BTreeMap<i64, i64>,
 }
 
 /// Adds `count` to a sequence number. Sequence numbers wrap to 0 after 2^31 - 1.
@@ -66,49 +66,57 @@ fn advance(sequence: i32, count: i32) -> i32 {
 
 impl Producers {
     /// Creates an empty table that tracks up to `limit` producers.
-    pub(crate) fn new(most: u64, plants: Plants) -> Producers {
-        let most = usize::try_from(most.max(1)).unwrap_or(usize::MAX);
-        Producers { blank: false, most, plants, all: BTreeMap::new(), latest: BTreeMap::new() }
+    pub(crate) fn new(limit: u64, plants: Plants) -> Producers {
+        let limit = usize::try_from(limit.max(1)).unwrap_or(usize::MAX);
+        Producers {
+            incomplete: false,
+            capacity: limit,
+            plants,
+            by_id: BTreeMap::new(),
+            by_last_offset: BTreeMap::new(),
+        }
     }
 
     /// Whether no producer is tracked.
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.by_id.is_empty()
     }
 
     /// Returns an empty table with the same configuration.
     pub(crate) fn emptied(&self) -> Producers {
-        Producers { all: BTreeMap::new(), latest: BTreeMap::new(), ..*self }
+        Producers { by_id: BTreeMap::new(), by_last_offset: BTreeMap::new(), ..*self }
     }
 
     /// Checks a batch's producer epoch and sequence number, and classifies it as new or duplicate.
-    pub(crate) fn admit(&self, header: &Header) -> Result<Admission, Refusal> {
+    pub(crate) fn admit(&self, header: &Header) -> Result<Admission, AppendError> {
         if header.producer < 0 {
             return Ok(Admission::New);
         }
         let sequence = header.sequence;
-        let Some(known) = self.all.get(&header.producer) else {
+        let Some(known) = self.by_id.get(&header.producer) else {
             // A complete table that is not full has never evicted a producer.
             return match sequence {
                 0 => Ok(Admission::New),
                 _ if self.plants.producers_not_rebuilt => Ok(Admission::New),
-                _ if self.all.len() < self.most && !self.blank => Err(Refusal::OutOfOrderSequence),
-                _ => Err(Refusal::UnknownProducer),
+                _ if self.by_id.len() < self.capacity && !self.incomplete => {
+                    Err(AppendError::OutOfOrderSequence)
+                }
+                _ => Err(AppendError::UnknownProducer),
             };
         };
         if header.producer_epoch < known.epoch {
-            return Err(Refusal::InvalidProducerEpoch);
+            return Err(AppendError::InvalidProducerEpoch);
         }
         if header.producer_epoch > known.epoch {
             return match sequence {
                 0 => Ok(Admission::New),
-                _ => Err(Refusal::OutOfOrderSequence),
+                _ => Err(AppendError::OutOfOrderSequence),
             };
         }
         let count = header.last_offset_delta + 1;
-        let same = |w: &&Written| w.sequence == sequence && w.count == count;
+        let same = |w: &&BatchMetadata| w.sequence == sequence && w.count == count;
         if let Some(written) = known.window.iter().find(same) {
-            return Ok(Admission::Repeated(written.first, written.last));
+            return Ok(Admission::Duplicate(written.first, written.last));
         }
         let last = known.window.back().expect("a tracked producer has at least one batch");
         let next = advance(last.sequence, last.count);
@@ -117,52 +125,52 @@ impl Producers {
         match ahead {
             0 => Ok(Admission::New),
             _ if ahead >= 1 << 30 && self.plants.window_of_one => Ok(Admission::New),
-            _ => Err(Refusal::OutOfOrderSequence),
+            _ => Err(AppendError::OutOfOrderSequence),
         }
     }
 
     /// Records a batch that was appended to the log.
-    pub(crate) fn note(&mut self, batch: &Batch) {
+    pub(crate) fn record(&mut self, batch: &Batch) {
         let header = batch.header();
         if header.producer < 0 {
             return;
         }
-        let written = Written {
+        let written = BatchMetadata {
             sequence: header.sequence,
             count: header.last_offset_delta + 1,
             first: batch.first(),
             last: batch.last(),
         };
         self.put(header.producer, header.producer_epoch, written);
-        if self.all.len() > self.most
-            && let Some((_, oldest)) = self.latest.pop_first()
+        if self.by_id.len() > self.capacity
+            && let Some((_, oldest)) = self.by_last_offset.pop_first()
         {
-            self.all.remove(&oldest);
+            self.by_id.remove(&oldest);
         }
     }
 
-    fn put(&mut self, id: i64, epoch: i16, written: Written) {
+    fn put(&mut self, id: i64, epoch: i16, written: BatchMetadata) {
         let fresh = Producer { epoch, window: VecDeque::with_capacity(WINDOW) };
-        let producer = self.all.entry(id).or_insert(fresh);
+        let producer = self.by_id.entry(id).or_insert(fresh);
         if let Some(last) = producer.window.back() {
-            self.latest.remove(&last.last);
+            self.by_last_offset.remove(&last.last);
         }
         if producer.epoch != epoch {
             (producer.epoch, producer.window) = (epoch, VecDeque::with_capacity(WINDOW));
         }
-        let most = if self.plants.window_of_one { 1 } else { WINDOW };
-        while producer.window.len() >= most {
+        let limit = if self.plants.window_of_one { 1 } else { WINDOW };
+        while producer.window.len() >= limit {
             producer.window.pop_front();
         }
         producer.window.push_back(written);
-        self.latest.insert(written.last, id);
+        self.by_last_offset.insert(written.last, id);
     }
 
     /// Encodes each producer's id, epoch, batch count and batches.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        out.extend_from_slice(&(self.all.len() as u32).to_be_bytes());
-        for (id, producer) in &self.all {
+        out.extend_from_slice(&(self.by_id.len() as u32).to_be_bytes());
+        for (id, producer) in &self.by_id {
             out.extend_from_slice(&id.to_be_bytes());
             out.extend_from_slice(&producer.epoch.to_be_bytes());
             out.push(producer.window.len() as u8);
@@ -178,7 +186,7 @@ impl Producers {
 
     /// Replaces the table with one decoded from the front of `from`, as written by `encode`.
     pub(crate) fn decode(&mut self, from: &mut &[u8]) -> Option<()> {
-        (self.all, self.latest) = (BTreeMap::new(), BTreeMap::new());
+        (self.by_id, self.by_last_offset) = (BTreeMap::new(), BTreeMap::new());
         let count = u32::from_be_bytes(take(from)?);
         for _ in 0..count {
             let id = i64::from_be_bytes(take(from)?);
@@ -192,13 +200,13 @@ impl Producers {
                 let count = i32::from_be_bytes(take(from)?);
                 let first = i64::from_be_bytes(take(from)?);
                 let last = i64::from_be_bytes(take(from)?);
-                self.put(id, epoch, Written { sequence, count, first, last });
+                self.put(id, epoch, BatchMetadata { sequence, count, first, last });
             }
         }
         // The capacity may have been larger when the table was encoded.
-        while self.all.len() > self.most {
-            let (_, oldest) = self.latest.pop_first()?;
-            self.all.remove(&oldest);
+        while self.by_id.len() > self.capacity {
+            let (_, oldest) = self.by_last_offset.pop_first()?;
+            self.by_id.remove(&oldest);
         }
         Some(())
     }

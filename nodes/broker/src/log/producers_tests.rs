@@ -1,8 +1,8 @@
 //! Checks producer state against a list of all written batches. Each sequence number is written
 //! once and in order, and a duplicate of one of the last five batches returns its original offsets.
 
-use super::Admission::{New, Repeated};
-use super::Refusal::{InvalidProducerEpoch, OutOfOrderSequence, UnknownProducer};
+use super::Admission::{Duplicate, New};
+use super::AppendError::{InvalidProducerEpoch, OutOfOrderSequence, UnknownProducer};
 use super::*;
 use crate::log::tests;
 use proptest::prelude::*;
@@ -12,11 +12,15 @@ fn batch(id: i64, epoch: i16, sequence: i32, count: usize) -> Batch {
 }
 
 /// Runs the sequence check on a batch and records the batch if it is new.
-fn offer(producers: &mut Producers, end: &mut i64, batch: &Batch) -> Result<Admission, Refusal> {
+fn offer(
+    producers: &mut Producers,
+    end: &mut i64,
+    batch: &Batch,
+) -> Result<Admission, AppendError> {
     let admitted = producers.admit(batch.header());
     if admitted == Ok(New) {
         let batch = batch.stamped(*end, 0);
-        producers.note(&batch);
+        producers.record(&batch);
         *end = batch.last() + 1;
     }
     admitted
@@ -31,10 +35,10 @@ fn only_the_last_five_batches_are_detected_as_duplicates() {
     assert_eq!(offer(&nth(3)), Err(OutOfOrderSequence), "no producer was evicted");
     for i in 0..7 {
         assert_eq!(offer(&nth(i)), Ok(New));
-        assert_eq!(offer(&nth(i)), Ok(Repeated(2 * i64::from(i), 2 * i64::from(i) + 1)));
+        assert_eq!(offer(&nth(i)), Ok(Duplicate(2 * i64::from(i), 2 * i64::from(i) + 1)));
     }
     assert_eq!(offer(&nth(1)), Err(OutOfOrderSequence));
-    assert_eq!(offer(&nth(2)), Ok(Repeated(4, 5)));
+    assert_eq!(offer(&nth(2)), Ok(Duplicate(4, 5)));
     assert_eq!(offer(&nth(8)), Err(OutOfOrderSequence));
     assert_eq!(
         offer(&batch(1, 0, 12, 1)),
@@ -64,7 +68,7 @@ fn sequence_numbers_wrap() {
     let mut producers = Producers::new(10, Plants::default());
     let mut end = 0;
     let last = batch(1, 0, i32::MAX - 1, 2).stamped(0, 0);
-    producers.note(&last);
+    producers.record(&last);
     end += 2;
     assert_eq!(offer(&mut producers, &mut end, &batch(1, 0, 0, 1)), Ok(New));
     assert_eq!(offer(&mut producers, &mut end, &batch(1, 0, i32::MAX, 1)), Err(OutOfOrderSequence));
@@ -80,7 +84,7 @@ fn injected_bugs_weaken_the_sequence_check() {
     for i in 0..3 {
         assert_eq!(offer(&mut producers, &mut end, &nth(i)), Ok(New));
     }
-    assert_eq!(offer(&mut producers, &mut end, &nth(2)), Ok(Repeated(2, 2)));
+    assert_eq!(offer(&mut producers, &mut end, &nth(2)), Ok(Duplicate(2, 2)));
     assert_eq!(
         offer(&mut producers, &mut end, &nth(1)),
         Ok(New),
@@ -112,7 +116,7 @@ proptest! {
                     prop_assert_eq!(sequence, next);
                     known.push((sequence, count, before));
                 }
-                Ok(Repeated(first, last)) => {
+                Ok(Duplicate(first, last)) => {
                     let place = known.iter().rev().take(5).find(|w| (w.0, w.1) == (sequence, count));
                     prop_assert_eq!(place.map(|w| (w.2, w.2 + count as i64 - 1)), Some((first, last)));
                 }
@@ -120,8 +124,8 @@ proptest! {
                 Err(OutOfOrderSequence) => prop_assert!(sequence != next),
                 Err(_) => prop_assert!(false),
             }
-            prop_assert!(producers.all.len() <= 2);
-            prop_assert_eq!(producers.all.len(), producers.latest.len());
+            prop_assert!(producers.by_id.len() <= 2);
+            prop_assert_eq!(producers.by_id.len(), producers.by_last_offset.len());
             let mut again = Producers::new(2, Plants::default());
             let bytes = producers.encode();
             prop_assert!(again.decode(&mut &bytes[..]).is_some());

@@ -8,8 +8,8 @@ use std::io;
 
 use host::{File, OpenMode};
 
-use super::recover::{damaged, restamped, strange};
-use super::scan::{Found, Scan};
+use super::recover::{damaged, stamp_mismatch, unknown_format};
+use super::scan::{Scan, ScanItem};
 use super::segment::{Segment, index_file, log_file};
 use super::writer::remove;
 use super::{Inner, Log};
@@ -17,18 +17,18 @@ use crate::batch::{Batch, first_since};
 
 /// Extra bytes to read beyond the requested size, because a batch may start this far after its
 /// marker.
-const BESIDE: u64 = 64 << 10;
+const READ_SLACK: u64 = 64 << 10;
 
 /// The location of the requested batches.
-enum From {
+enum ReadSource {
     /// The requested offset was deleted.
-    Nowhere,
+    Deleted,
     Memory(Vec<Batch>),
-    File(Spot),
+    File(ReadPosition),
 }
 
 /// The position in a segment file at which a read starts.
-struct Spot {
+struct ReadPosition {
     base: i64,
     salt: u32,
     /// The length of the segment file.
@@ -37,88 +37,99 @@ struct Spot {
     /// The offset of the first record after the marker at this position.
     offset: i64,
     /// The log's `truncation_seq` when this position was looked up.
-    cuts: u64,
+    truncation_seq: u64,
 }
 
 impl Inner {
     /// Returns the requested batches if they are cached, or else their position on disk.
-    fn find(&self, from: i64, before: i64, max: u64) -> From {
+    fn find(&self, from: i64, before: i64, max: u64) -> ReadSource {
         let state = self.state();
         if from < state.base {
-            return From::Nowhere;
+            return ReadSource::Deleted;
         }
         let before = before.min(state.end);
         if from >= before || from >= state.recent_from() {
             let skip = state.recent.partition_point(|batch| batch.last() < from);
-            let mut gathered = Gathered::new(before, max);
-            let _ = state.recent.range(skip..).all(|batch| gathered.add(batch));
-            return From::Memory(gathered.batches);
+            let mut collector = BatchCollector::new(before, max);
+            let _ = state.recent.range(skip..).all(|batch| collector.add(batch));
+            return ReadSource::Memory(collector.batches);
         }
         let after = state.segments.partition_point(|s| s.base <= from);
         let found = &state.segments[after - 1];
         let (offset, at) = found.seek(from);
         let Segment { base, salt, bytes, .. } = *found;
-        From::File(Spot { base, salt, bytes, at, offset, cuts: state.cuts })
+        ReadSource::File(ReadPosition {
+            base,
+            salt,
+            bytes,
+            at,
+            offset,
+            truncation_seq: state.truncation_seq,
+        })
     }
 
     /// Reads and verifies batches from a segment file.
     async fn read_file(
         &self,
         file: File,
-        spot: &Spot,
+        position: &ReadPosition,
         (from, before): (i64, i64),
         max: u64,
     ) -> io::Result<Vec<Batch>> {
-        let mut scan =
-            Scan::new(file, spot.salt, spot.at, spot.bytes).by(max.saturating_add(BESIDE));
-        let mut gathered = Gathered::new(before, max);
-        let mut next = spot.offset;
+        let mut scan = Scan::new(file, position.salt, position.at, position.bytes)
+            .with_chunk_size(max.saturating_add(READ_SLACK));
+        let mut collector = BatchCollector::new(before, max);
+        let mut next = position.offset;
         loop {
             // Do not read a batch that would exceed the size limit.
-            if scan.length_ahead().is_some_and(|length| !gathered.fits(length)) {
+            if scan.peek_batch_len().is_some_and(|length| !collector.fits(length)) {
                 break;
             }
-            let bad = |at, why| Err(damaged(&self.place, spot.base, at, why));
-            let at = scan.at();
+            let bad = |at, why| Err(damaged(&self.place, position.base, at, why));
+            let at = scan.position();
             match scan.next().await? {
-                Found::Bad(why) => return bad(at, why),
-                Found::Foreign => return Err(strange(&self.place, spot.base, at)),
-                Found::Damage => return Err(restamped(&self.place, spot.base, at)),
-                Found::End => break,
-                Found::Mark(_) => {}
-                Found::Batch(batch) => {
+                ScanItem::Invalid(why) => return bad(at, why),
+                ScanItem::UnknownFormat => {
+                    return Err(unknown_format(&self.place, position.base, at));
+                }
+                ScanItem::StampMismatch => {
+                    return Err(stamp_mismatch(&self.place, position.base, at));
+                }
+                ScanItem::End => break,
+                ScanItem::Marker(_) => {}
+                ScanItem::Batch(batch) => {
                     let epoch = self.state().epochs.at(batch.first());
                     if batch.first() != next || batch.header().leader_epoch != epoch {
                         return bad(at, "a batch has another offset or epoch");
                     }
                     next = batch.last() + 1;
-                    if batch.last() >= from && !gathered.add(&batch) {
+                    if batch.last() >= from && !collector.add(&batch) {
                         break;
                     }
                 }
             }
         }
-        Ok(gathered.batches)
+        Ok(collector.batches)
     }
 
     /// Handles unreadable durable data by deleting the segment's index and failing the log.
-    async fn distrust(&self, base: i64, why: &io::Error) {
+    async fn fail_corrupt_segment(&self, base: i64, why: &io::Error) {
         let _ = remove(&self.host.disk(), &index_file(&self.place, base)).await;
         self.fail(why);
     }
 }
 
 /// Collects the batches for one read, within its offset and size limits.
-struct Gathered {
+struct BatchCollector {
     batches: Vec<Batch>,
     bytes: u64,
     before: i64,
     max: u64,
 }
 
-impl Gathered {
-    fn new(before: i64, max: u64) -> Gathered {
-        Gathered { batches: Vec::new(), bytes: 0, before, max }
+impl BatchCollector {
+    fn new(before: i64, max: u64) -> BatchCollector {
+        BatchCollector { batches: Vec::new(), bytes: 0, before, max }
     }
 
     /// Whether another batch of `length` bytes fits.
@@ -148,33 +159,35 @@ impl Log {
     /// If the file opens but cannot be read, the log fails.
     pub(crate) async fn read(&self, from: i64, before: i64, max: u64) -> io::Result<Vec<Batch>> {
         loop {
-            let spot = match self.inner.find(from, before, max) {
-                From::Nowhere => {
+            let position = match self.inner.find(from, before, max) {
+                ReadSource::Deleted => {
                     let text = format!("{from} of {} was deleted", self.inner.place);
                     return Err(io::Error::new(io::ErrorKind::NotFound, text));
                 }
-                From::Memory(batches) => return Ok(batches),
-                From::File(spot) => spot,
+                ReadSource::Memory(batches) => return Ok(batches),
+                ReadSource::File(position) => position,
             };
-            let name = log_file(&self.inner.place, spot.base);
+            let name = log_file(&self.inner.place, position.base);
             // A failed open may only mean that the process is out of file descriptors.
             let opened = self.inner.host.disk().open(&name, OpenMode::Existing).await;
-            let (opens, outcome) = match opened {
-                Ok(file) => (true, self.inner.read_file(file, &spot, (from, before), max).await),
+            let (did_open, outcome) = match opened {
+                Ok(file) => {
+                    (true, self.inner.read_file(file, &position, (from, before), max).await)
+                }
                 Err(why) => (false, Err(why)),
             };
-            let (cuts, is_cut, gone) = {
+            let (truncation_seq, is_truncating, deleted) = {
                 let state = self.inner.state();
-                (state.cuts, state.is_cut(), spot.base < state.base)
+                (state.truncation_seq, state.is_truncating(), position.base < state.base)
             };
-            if cuts != spot.cuts || (gone && outcome.is_err()) {
+            if truncation_seq != position.truncation_seq || (deleted && outcome.is_err()) {
                 continue;
             }
             if let Err(why) = &outcome
-                && opens
-                && !is_cut
+                && did_open
+                && !is_truncating
             {
-                self.inner.distrust(spot.base, why).await;
+                self.inner.fail_corrupt_segment(position.base, why).await;
             }
             return outcome;
         }
@@ -188,13 +201,13 @@ impl Log {
     pub(crate) async fn offset_for_time(&self, ms: i64) -> io::Result<Option<(i64, i64)>> {
         let (start, mut from) = {
             let state = self.inner.state();
-            let segment = state.segments.iter().find(|segment| segment.latest >= ms);
+            let segment = state.segments.iter().find(|segment| segment.max_timestamp >= ms);
             let from = segment.map_or(state.written, |segment| segment.seek_time(ms));
             (state.start, from.max(state.start))
         };
         loop {
             from = from.max(self.base());
-            let batches = self.read(from, i64::MAX, super::scan::PIECE).await?;
+            let batches = self.read(from, i64::MAX, super::scan::READ_CHUNK_BYTES).await?;
             let Some(last) = batches.last() else { return Ok(None) };
             from = last.last() + 1;
             if let Some(batch) = batches.iter().find(|batch| batch.header().max_timestamp >= ms) {

@@ -10,7 +10,7 @@ use host::real::Machine;
 use super::tests::{batch, place, settings};
 use super::*;
 
-const EACH: i32 = 300;
+const BATCHES_PER_PRODUCER: i32 = 300;
 
 /// Spawns `work` on the named thread. The returned receiver yields its result.
 fn run<T: Send + 'static>(
@@ -35,12 +35,19 @@ fn with_log<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     let host = machine.host();
     let commits = Arc::new(AtomicU64::new(0));
     let counts = commits.clone();
-    let told: Told = Arc::new(move |_| {
+    let on_progress: ProgressCallback = Arc::new(move |_| {
         counts.fetch_add(1, Ordering::SeqCst);
     });
     let own = settings(&[("segment", "64KiB"), ("max_producers", "8")]);
     let opened = async move {
-        Log::open(&host, &place(), &own, (&HotLog::new(&host, 0), &Recent::of(&own)), told).await
+        Log::open(
+            &host,
+            &place(),
+            &own,
+            (&HotLog::new(&host, 0), &CacheBudget::of(&own)),
+            on_progress,
+        )
+        .await
     };
     let log = run(&machine.host(), "main", opened).blocking_recv().unwrap().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -53,11 +60,11 @@ fn with_log<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 
 async fn produce(log: Log, thread: Thread, id: i64) -> Vec<i64> {
     let mut offsets = Vec::new();
-    for i in 0..EACH {
+    for i in 0..BATCHES_PER_PRODUCER {
         let appended = log.append(&thread, 1, batch(1, 700, Some((id, 0, i)))).await.unwrap();
         offsets.push(appended.first);
     }
-    log.durable_to(offsets.last().unwrap() + 1).await.unwrap();
+    log.wait_durable(offsets.last().unwrap() + 1).await.unwrap();
     offsets
 }
 
@@ -74,12 +81,12 @@ fn concurrent_appends_survive_a_restart() {
         for one in producing {
             offsets.push(one.await.unwrap());
         }
-        assert_eq!(log.durable(), 2 * i64::from(EACH));
+        assert_eq!(log.durable(), 2 * i64::from(BATCHES_PER_PRODUCER));
         offsets
     });
-    assert!(commits < 2 * EACH as u64, "{commits} commits");
+    assert!(commits < 2 * BATCHES_PER_PRODUCER as u64, "{commits} commits");
     let all: std::collections::BTreeSet<i64> = offsets.iter().flatten().copied().collect();
-    assert!(all.into_iter().eq(0..2 * i64::from(EACH)));
+    assert!(all.into_iter().eq(0..2 * i64::from(BATCHES_PER_PRODUCER)));
     let (found, _) = with_log(&dir, |host, log| async move {
         let reading = async move {
             let mut from = 0;

@@ -15,95 +15,95 @@ use crate::config::Own;
 
 /// The maximum number of logs to evict from per pass. The largest caches may hold only unwritten
 /// batches.
-const ASKED: usize = 8;
+const MAX_EVICTION_ATTEMPTS: usize = 8;
 
 /// A log whose cached batches can be evicted.
-pub(super) trait Holder: Send + Sync {
+pub(super) trait Evictable: Send + Sync {
     /// Evicts up to about `bytes` bytes of the oldest batches that can be read from disk.
-    fn give_up(&self, bytes: u64);
+    fn evict(&self, bytes: u64);
 }
 
 #[derive(Default)]
 struct State {
-    next: u64,
+    last_id: u64,
     held: u64,
-    holders: BTreeMap<u64, (u64, Weak<dyn Holder>)>,
+    holders: BTreeMap<u64, (u64, Weak<dyn Evictable>)>,
     /// Pairs of cached bytes and log id, ordered by size.
-    order: BTreeSet<(u64, u64)>,
+    by_size: BTreeSet<(u64, u64)>,
 }
 
 /// The batch cache budget of all of a broker's logs. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Recent {
-    most: u64,
+pub(crate) struct CacheBudget {
+    max_bytes: u64,
     state: Arc<Mutex<State>>,
 }
 
 /// One log's usage of the cache budget. It is released on drop.
-pub(super) struct Share {
-    number: u64,
+pub(super) struct CacheUsage {
+    id: u64,
     held: u64,
-    of: Recent,
+    budget: CacheBudget,
 }
 
-impl Recent {
+impl CacheBudget {
     /// Creates a budget of `recent_max` bytes.
-    pub(crate) fn of(own: &Own) -> Recent {
-        Recent { most: own.recent_max.0, state: Arc::default() }
+    pub(crate) fn of(own: &Own) -> CacheBudget {
+        CacheBudget { max_bytes: own.recent_max.0, state: Arc::default() }
     }
 
     /// Registers a log, initially with no cached bytes.
-    pub(super) fn share(&self, holder: Weak<dyn Holder>) -> Share {
+    pub(super) fn register(&self, holder: Weak<dyn Evictable>) -> CacheUsage {
         let mut state = self.state.lock();
-        state.next += 1;
-        let number = state.next;
-        state.holders.insert(number, (0, holder));
-        Share { number, held: 0, of: self.clone() }
+        state.last_id += 1;
+        let id = state.last_id;
+        state.holders.insert(id, (0, holder));
+        CacheUsage { id, held: 0, budget: self.clone() }
     }
 
     /// Evicts the excess from the logs that cache the most. The caller must not hold any log's
     /// lock.
-    pub(super) fn balance(&self) {
+    pub(super) fn evict_excess(&self) {
         let mut below = (u64::MAX, u64::MAX);
-        for _ in 0..ASKED {
+        for _ in 0..MAX_EVICTION_ATTEMPTS {
             let (holder, excess) = {
                 let state = self.state.lock();
-                let excess = state.held.saturating_sub(self.most);
-                let most = state.order.range(..below).next_back().filter(|_| excess > 0);
-                let Some(most) = most else { return };
-                below = *most;
-                (state.holders[&most.1].1.clone(), excess)
+                let excess = state.held.saturating_sub(self.max_bytes);
+                let largest = state.by_size.range(..below).next_back().filter(|_| excess > 0);
+                let Some(largest) = largest else { return };
+                below = *largest;
+                (state.holders[&largest.1].1.clone(), excess)
             };
             if let Some(holder) = holder.upgrade() {
-                holder.give_up(excess);
+                holder.evict(excess);
             }
         }
     }
 }
 
-impl Share {
+impl CacheUsage {
     /// The budget that this usage counts towards.
-    pub(super) fn budget(&self) -> &Recent {
-        &self.of
+    pub(super) fn budget(&self) -> &CacheBudget {
+        &self.budget
     }
 
     /// Sets the log's cached bytes. Returns true if the total exceeds the budget.
     pub(super) fn set(&mut self, bytes: u64) -> bool {
-        let mut state = self.of.state.lock();
-        state.order.remove(&(self.held, self.number));
+        let mut state = self.budget.state.lock();
+        state.by_size.remove(&(self.held, self.id));
         if bytes > 0 {
-            state.order.insert((bytes, self.number));
+            state.by_size.insert((bytes, self.id));
         }
         state.held = state.held - self.held + bytes;
         self.held = bytes;
-        state.held > self.of.most
+        state.held > self.budget.max_bytes
     }
 }
 
-impl Drop for Share {
+impl Drop for CacheUsage {
     fn drop(&mut self) {
         self.set(0);
-        self.of.state.lock().holders.remove(&self.number);
+        self.budget.state.lock().holders.remove(&self.id);
     }
 }
 
@@ -113,15 +113,15 @@ mod tests {
 
     /// A mock log that evicts on request, except for its unwritten bytes.
     struct Log {
-        held: Mutex<(u64, Option<Share>)>,
+        held: Mutex<(u64, Option<CacheUsage>)>,
         unwritten: u64,
     }
 
     impl Log {
-        fn open(recent: &Recent, unwritten: u64) -> Arc<Log> {
+        fn open(recent: &CacheBudget, unwritten: u64) -> Arc<Log> {
             let log = Arc::new(Log { held: Mutex::default(), unwritten });
             let holder = Arc::downgrade(&log);
-            log.held.lock().1 = Some(recent.share(holder));
+            log.held.lock().1 = Some(recent.register(holder));
             log
         }
 
@@ -131,10 +131,10 @@ mod tests {
             state.1.as_mut().unwrap().set(held)
         }
 
-        fn push(&self, recent: &Recent, bytes: u64) {
+        fn push(&self, recent: &CacheBudget, bytes: u64) {
             let held = self.held() + bytes;
             if self.set(held) {
-                recent.balance();
+                recent.evict_excess();
             }
         }
 
@@ -143,8 +143,8 @@ mod tests {
         }
     }
 
-    impl Holder for Log {
-        fn give_up(&self, bytes: u64) {
+    impl Evictable for Log {
+        fn evict(&self, bytes: u64) {
             let left = self.held().saturating_sub(bytes).max(self.unwritten);
             self.set(left.min(self.held()));
         }
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn budget_is_shared_among_active_logs() {
         let own = Own { recent_max: host::unit::Size(1200), ..Own::default() };
-        let recent = Recent::of(&own);
+        let recent = CacheBudget::of(&own);
         let logs: Vec<_> = (0..4).map(|_| Log::open(&recent, 0)).collect();
         let held = || logs.iter().map(|log| log.held()).collect::<Vec<_>>();
         (0..20).for_each(|_| logs[0].push(&recent, 100));

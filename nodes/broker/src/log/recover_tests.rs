@@ -4,25 +4,25 @@
 use super::segment::{index_file, log_file};
 use proptest::prelude::*;
 
-use super::tests::{Bench, batch, fresh, place, settings, small, timed};
+use super::tests::{Fixture, batch, batch_of, fresh, place, settings, small_segments};
 use super::*;
-use test_machine::{TestMachine, at_once};
+use test_machine::{TestMachine, poll_once};
 
 /// Writes several commits to one segment. Returns the host, the segment's file name and the
 /// batches.
-fn commits(own: &Own) -> (TestMachine, String, Vec<Batch>) {
-    let (machine, mut bench) = fresh(own);
+fn commits(config: &Own) -> (TestMachine, String, Vec<Batch>) {
+    let (machine, mut fixture) = fresh(config);
     for i in 0..4 {
         for j in 0..2 {
-            bench.append(i, &batch(1 + j, 20, Some((7, 0, 3 * i + j as i32)))).unwrap();
+            fixture.append(i, &batch(1 + j, 20, Some((7, 0, 3 * i + j as i32)))).unwrap();
         }
-        bench.commit();
+        fixture.commit();
     }
-    let all = bench.all(1).unwrap();
+    let all = fixture.all(1).unwrap();
     (machine, log_file(&place(), 0), all)
 }
 
-fn long() -> Own {
+fn large_segments() -> Own {
     settings(&[("index_interval", "200B")])
 }
 
@@ -32,16 +32,16 @@ proptest! {
     fn garbage_after_a_valid_prefix_is_rejected_or_truncated(
         cut in 0usize..1100, tail in prop::collection::vec(any::<u8>(), 0..400), copied in 0usize..1100,
     ) {
-        let (machine, name, all) = commits(&long());
+        let (machine, name, all) = commits(&large_segments());
         let file = machine.files()[&name].clone();
         let mut bytes = file[..cut.min(file.len())].to_vec();
         bytes.extend_from_slice(&tail);
         bytes.extend_from_slice(&file[copied.min(file.len())..]);
         machine.put(&name, &bytes);
-        match Bench::open(&machine, &long()) {
+        match Fixture::open(&machine, &large_segments()) {
             Err(error) => prop_assert_eq!(error.kind(), io::ErrorKind::InvalidData),
-            Ok(bench) => {
-                let found = bench.all(1).unwrap();
+            Ok(fixture) => {
+                let found = fixture.all(1).unwrap();
                 let good = found.iter().zip(&all).take_while(|(a, b)| a == b).count();
                 let whole = all.iter().scan(0, |at, batch| {
                     *at += batch.len();
@@ -55,17 +55,17 @@ proptest! {
 
 /// Returns a copy of the host with `bits` flipped in one byte of the file `name`, and the new file
 /// contents.
-fn bent(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMachine, Vec<u8>) {
-    let bent = machine.after(false);
+fn flip_bits(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMachine, Vec<u8>) {
+    let corrupted = machine.after(false);
     let mut bytes = machine.files()[name].clone();
     bytes[at] ^= bits;
-    bent.put(name, &bytes);
-    (bent, bytes)
+    corrupted.put(name, &bytes);
+    (corrupted, bytes)
 }
 
 #[test]
 fn torn_tail_is_truncated_at_any_position() {
-    let (machine, name, all) = commits(&long());
+    let (machine, name, all) = commits(&large_segments());
     let file = machine.files()[&name].clone();
     // The start of the last commit, which no marker confirms as durable.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
@@ -78,28 +78,28 @@ fn torn_tail_is_truncated_at_any_position() {
                 bytes[from..].iter_mut().for_each(|b| *b ^= 0x33);
             }
             torn.put(&name, &bytes);
-            let bench = Bench::open(&torn, &long()).unwrap();
-            let found = bench.all(1).unwrap();
+            let fixture = Fixture::open(&torn, &large_segments()).unwrap();
+            let found = fixture.all(1).unwrap();
             assert!(found.len() >= 6);
             assert_eq!(found, all[..found.len()]);
             let left = torn.files()[&name].len();
-            let said = torn.said().remove(0);
-            let end = bench.log.end();
-            let wanted = format!(
+            let event = torn.event_texts().remove(0);
+            let end = fixture.log.end();
+            let expected = format!(
                 "t-0 is 0..{end}, {} batches read, {} bytes dropped",
                 found.len(),
                 len - left
             );
-            assert_eq!(said, wanted);
+            assert_eq!(event, expected);
         }
     }
 }
 
 #[test]
 fn unknown_frame_kind_is_reported_and_left_unchanged() {
-    let (machine, name, all) = commits(&long());
+    let (machine, name, all) = commits(&large_segments());
     let file = machine.files()[&name].clone();
-    let salt = frame::Head::decode(&file).unwrap().salt;
+    let salt = frame::SegmentHeader::decode(&file).unwrap().salt;
     // A marker precedes each commit. No later marker confirms the last one.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
     for (at, salt) in [(0, 0), (last, salt)] {
@@ -110,7 +110,8 @@ fn unknown_frame_kind_is_reported_and_left_unchanged() {
         let crc = crc32c::crc32c_append(crc32c::crc32c_append(salt, &frame[..12]), &frame[16..]);
         frame[12..16].copy_from_slice(&crc.to_be_bytes());
         later.put(&name, &bytes);
-        let why = Bench::open(&later, &long()).err().expect("recovery fails").to_string();
+        let why =
+            Fixture::open(&later, &large_segments()).err().expect("recovery fails").to_string();
         let named = format!("what is at byte {at} of {name}: another version of the program");
         assert!(why.starts_with(&named), "{why}");
         assert_eq!(later.files()[&name], bytes);
@@ -119,21 +120,21 @@ fn unknown_frame_kind_is_reported_and_left_unchanged() {
 
 #[test]
 fn flipped_bits_in_confirmed_data_are_detected() {
-    let (machine, name, all) = commits(&long());
+    let (machine, name, all) = commits(&large_segments());
     let file = machine.files()[&name].clone();
     let sealed = file.len() - 48 - all[6].len() as usize - all[7].len() as usize;
-    let mut refused = 0;
+    let mut rejected = 0;
     for at in 0..file.len() {
-        let (bent, bytes) = bent(&machine, &name, at, 1 << (at % 8));
-        match Bench::open(&bent, &long()) {
+        let (corrupted, bytes) = flip_bits(&machine, &name, at, 1 << (at % 8));
+        match Fixture::open(&corrupted, &large_segments()) {
             Err(error) => {
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
-                assert_eq!(bent.files()[&name], bytes, "a rejected file is left unchanged");
-                refused += 1;
+                assert_eq!(corrupted.files()[&name], bytes, "a rejected file is left unchanged");
+                rejected += 1;
             }
-            Ok(bench) => {
+            Ok(fixture) => {
                 assert!(at >= sealed, "byte {at} of {}", file.len());
-                let found = bench.all(1).unwrap();
+                let found = fixture.all(1).unwrap();
                 let same = found.iter().zip(&all).take_while(|(a, b)| a == b).count();
                 assert!(found.len() >= 6);
                 // No marker covers the leader epochs of the last commit yet.
@@ -143,61 +144,61 @@ fn flipped_bits_in_confirmed_data_are_detected() {
             }
         }
     }
-    assert!(refused >= sealed);
+    assert!(rejected >= sealed);
 }
 
 #[test]
 fn idle_marker_distinguishes_corruption_from_a_torn_tail() {
-    let (machine, mut bench) = fresh(&long());
-    assert!(!bench.writer.owes_mark());
+    let (machine, mut fixture) = fresh(&large_segments());
+    assert!(!fixture.writer.needs_marker());
     for i in 0..3 {
-        bench.append(0, &batch(1, 20, None)).unwrap();
-        bench.commit();
-        assert!(bench.writer.owes_mark());
+        fixture.append(0, &batch(1, 20, None)).unwrap();
+        fixture.commit();
+        assert!(fixture.writer.needs_marker());
         if i != 1 {
-            at_once(bench.log.inner.mark(&mut bench.writer)).unwrap().unwrap();
-            assert!(!bench.writer.owes_mark());
+            poll_once(fixture.log.inner.write_marker(&mut fixture.writer)).unwrap().unwrap();
+            assert!(!fixture.writer.needs_marker());
         }
     }
-    let all = bench.all(1).unwrap();
+    let all = fixture.all(1).unwrap();
     let name = log_file(&place(), 0);
     let file = machine.files()[&name].clone();
     for at in 0..file.len() {
-        let (bent, _) = bent(&machine, &name, at, 0x04);
+        let (corrupted, _) = flip_bits(&machine, &name, at, 0x04);
         let in_last_mark = at >= file.len() - 48;
-        match Bench::open(&bent, &long()) {
+        match Fixture::open(&corrupted, &large_segments()) {
             Err(error) => assert_eq!((error.kind(), in_last_mark), (ErrorKind::InvalidData, false)),
-            Ok(bench) => {
+            Ok(fixture) => {
                 assert!(in_last_mark, "byte {at} of {}", file.len());
-                assert_eq!(bench.all(1).unwrap(), all);
+                assert_eq!(fixture.all(1).unwrap(), all);
             }
         }
     }
-    let again = Bench::open(&machine.after(false), &long()).unwrap();
-    assert!(!again.writer.owes_mark(), "a restart must not add another marker");
+    let again = Fixture::open(&machine.after(false), &large_segments()).unwrap();
+    assert!(!again.writer.needs_marker(), "a restart must not add another marker");
     assert_eq!(again.all(1).unwrap(), all);
 }
 
 #[test]
 fn missing_or_mismatched_index_is_rebuilt() {
-    let (machine, mut bench) = fresh(&small());
+    let (machine, mut fixture) = fresh(&small_segments());
     for i in 0..40 {
-        bench.append(i / 9, &batch(1, 300, Some((i64::from(i) % 3, 0, i / 3)))).unwrap();
-        bench.commit();
+        fixture.append(i / 9, &batch(1, 300, Some((i64::from(i) % 3, 0, i / 3)))).unwrap();
+        fixture.commit();
     }
-    let all = bench.all(1).unwrap();
-    let state = |bench: &Bench| {
-        let state = bench.log.inner.state();
+    let all = fixture.all(1).unwrap();
+    let state = |fixture: &Fixture| {
+        let state = fixture.log.inner.state();
         (state.segments.clone(), state.epochs.clone(), state.producers.clone())
     };
-    let intact = Bench::open(&machine.after(false), &small()).unwrap();
-    let wanted = state(&intact);
-    assert_eq!(wanted, state(&bench));
+    let intact = Fixture::open(&machine.after(false), &small_segments()).unwrap();
+    let expected = state(&intact);
+    assert_eq!(expected, state(&fixture));
     let indexes = machine.files().keys().filter(|name| name.ends_with(".index")).count();
-    assert_eq!(indexes, wanted.0.len() - 1);
-    let name = index_file(&place(), wanted.0[1].base);
+    assert_eq!(indexes, expected.0.len() - 1);
+    let name = index_file(&place(), expected.0[1].base);
     let file = machine.files()[&name].clone();
-    let other = machine.files()[&index_file(&place(), wanted.0[2].base)].clone();
+    let other = machine.files()[&index_file(&place(), expected.0[2].base)].clone();
     let mut broken: Vec<Vec<u8>> = (0..file.len())
         .map(|at| {
             let mut bytes = file.clone();
@@ -207,67 +208,72 @@ fn missing_or_mismatched_index_is_rebuilt() {
         .collect();
     broken.extend([Vec::new(), other, file[..file.len() - 1].to_vec()]);
     for bytes in broken {
-        let bent = machine.after(false);
-        bent.put(&name, &bytes);
-        let bench = Bench::open(&bent, &small()).unwrap();
-        assert_eq!(state(&bench), wanted);
-        assert_eq!(bench.all(1).unwrap(), all);
-        assert_eq!(bent.files()[&name], file);
+        let corrupted = machine.after(false);
+        corrupted.put(&name, &bytes);
+        let fixture = Fixture::open(&corrupted, &small_segments()).unwrap();
+        assert_eq!(state(&fixture), expected);
+        assert_eq!(fixture.all(1).unwrap(), all);
+        assert_eq!(corrupted.files()[&name], file);
     }
 }
 
 #[test]
 fn corrupt_closed_segment_is_detected_on_read_and_at_later_starts() {
-    let (machine, mut bench) = fresh(&small());
+    let (machine, mut fixture) = fresh(&small_segments());
     for i in 0..24 {
-        bench.append(0, &batch(1, 400, Some((1, 0, i)))).unwrap();
-        bench.commit();
+        fixture.append(0, &batch(1, 400, Some((1, 0, i)))).unwrap();
+        fixture.commit();
     }
-    let all = bench.all(1).unwrap();
-    let second = bench.log.inner.state().segments[1].base;
+    let all = fixture.all(1).unwrap();
+    let second = fixture.log.inner.state().segments[1].base;
     let name = log_file(&place(), second);
     let file = machine.files()[&name].clone();
     for at in (0..file.len()).step_by(7) {
-        let (bent, _) = bent(&machine, &name, at, 0x10);
-        let mut bench = match Bench::open(&bent, &small()) {
-            Ok(bench) => bench,
+        let (corrupted, _) = flip_bits(&machine, &name, at, 0x10);
+        let mut fixture = match Fixture::open(&corrupted, &small_segments()) {
+            Ok(fixture) => fixture,
             Err(error) => {
                 assert!(at < 48 && error.kind() == io::ErrorKind::InvalidData, "{at}: {error}");
                 continue;
             }
         };
-        let mut noticed = false;
+        let mut detected = false;
         for from in 0..24 {
-            match bench.read(from, 1) {
+            match fixture.read(from, 1) {
                 Ok(found) => assert_eq!(found[0], all[from as usize]),
                 Err(error) => {
                     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-                    noticed = true;
+                    detected = true;
                 }
             }
         }
         let failed = Progress::Failed(ErrorKind::InvalidData);
-        assert_eq!(bench.told.lock().contains(&failed), noticed, "{at}");
-        assert_eq!(Bench::open(&bent.after(false), &small()).is_err(), noticed, "{at}");
+        assert_eq!(fixture.progress.lock().contains(&failed), detected, "{at}");
+        assert_eq!(
+            Fixture::open(&corrupted.after(false), &small_segments()).is_err(),
+            detected,
+            "{at}"
+        );
         // Truncation has to read the segment.
-        assert!(bench.truncate(second + 1).unwrap().is_err() || at > 300);
+        assert!(fixture.truncate(second + 1).unwrap().is_err() || at > 300);
     }
 }
 
 #[test]
 fn missing_or_foreign_segment_is_rejected() {
-    let (machine, mut bench) = fresh(&small());
+    let (machine, mut fixture) = fresh(&small_segments());
     for _ in 0..30 {
-        bench.append(0, &batch(1, 400, None)).unwrap();
+        fixture.append(0, &batch(1, 400, None)).unwrap();
     }
-    bench.commit();
-    let bases: Vec<i64> = bench.log.inner.state().segments.iter().map(|s| s.base).collect();
+    fixture.commit();
+    let bases: Vec<i64> = fixture.log.inner.state().segments.iter().map(|s| s.base).collect();
     assert!(bases.len() >= 4);
-    let kind =
-        |machine: &TestMachine| Bench::open(machine, &small()).err().map(|error| error.kind());
+    let kind = |machine: &TestMachine| {
+        Fixture::open(machine, &small_segments()).err().map(|error| error.kind())
+    };
     for base in &bases[..bases.len() - 1] {
         let gap = machine.after(false);
-        at_once_remove(&gap, &log_file(&place(), *base));
+        remove_file(&gap, &log_file(&place(), *base));
         assert_eq!(kind(&gap), Some(io::ErrorKind::InvalidData), "{base}");
     }
     let moved = machine.after(false);
@@ -275,11 +281,11 @@ fn missing_or_foreign_segment_is_rejected() {
     moved.put(&log_file(&place(), bases[1]), &head);
     assert_eq!(kind(&moved), Some(io::ErrorKind::InvalidData));
     let foreign = TestMachine::new();
-    foreign.put(&log_file(&Place::new("t", 0), 0), &{
-        let other = super::frame::Head {
+    foreign.put(&log_file(&PartitionId::new("t", 0), 0), &{
+        let other = super::frame::SegmentHeader {
             base: 0,
             salt: 9,
-            place: super::segment::place_sum(&Place::new("u", 0)),
+            partition_crc: super::segment::partition_crc(&PartitionId::new("u", 0)),
         };
         other.encode().to_vec()
     });
@@ -294,17 +300,17 @@ fn missing_or_foreign_segment_is_rejected() {
     assert_eq!(kind(&begun), None);
 }
 
-fn at_once_remove(machine: &TestMachine, name: &str) {
-    at_once(machine.host().disk().remove(name)).unwrap().unwrap();
+fn remove_file(machine: &TestMachine, name: &str) {
+    poll_once(machine.host().disk().remove(name)).unwrap().unwrap();
 }
 
 #[test]
 fn client_payload_cannot_forge_a_marker() {
-    let (machine, mut bench) = fresh(&Own::default());
-    bench.append(0, &batch(1, 10, None)).unwrap();
-    bench.commit();
+    let (machine, mut fixture) = fresh(&Own::default());
+    fixture.append(0, &batch(1, 10, None)).unwrap();
+    fixture.commit();
     let (at, salt) = {
-        let state = bench.log.inner.state();
+        let state = fixture.log.inner.state();
         (state.segments[0].bytes, state.segments[0].salt)
     };
     // A record value that imitates markers, at their expected file positions, which declare earlier
@@ -312,52 +318,52 @@ fn client_payload_cannot_forge_a_marker() {
     let forged = |salt: u32| {
         let mut value = Vec::new();
         for i in 0..20 {
-            let mark = super::frame::Mark {
+            let mark = super::frame::Marker {
                 offset: 5,
-                at: at + 48 + 61 + 8 + 48 * i,
+                position: at + 48 + 61 + 8 + 48 * i,
                 durable: at + 100,
-                stamps: 0,
+                stamp_crc: 0,
             };
             value.extend_from_slice(&mark.encode(salt));
         }
         value
     };
-    for (salt, refused) in [(salt ^ 1, false), (salt, true)] {
+    for (salt, rejected) in [(salt ^ 1, false), (salt, true)] {
         let machine = machine.after(false);
-        let mut bench = Bench::open(&machine, &Own::default()).unwrap();
+        let mut fixture = Fixture::open(&machine, &Own::default()).unwrap();
         let value = Some(forged(salt).into());
         let record = crate::batch::Record { value, ..crate::batch::Record::default() };
-        bench.append(0, &timed(&[record], None)).unwrap();
-        bench.commit();
+        fixture.append(0, &batch_of(&[record], None)).unwrap();
+        fixture.commit();
         let name = log_file(&place(), 0);
         let whole = machine.files()[&name].clone();
         machine.put(&name, &whole[..whole.len() - 1]);
         // Forgery works with the real salt, which shows that the test uses the right positions.
-        assert_eq!(Bench::open(&machine, &Own::default()).is_err(), refused);
+        assert_eq!(Fixture::open(&machine, &Own::default()).is_err(), rejected);
     }
 }
 
 #[test]
 fn only_the_last_segment_is_scanned_and_charged() {
-    let (machine, mut bench) = fresh(&small());
+    let (machine, mut fixture) = fresh(&small_segments());
     for _ in 0..60 {
-        bench.append(0, &batch(1, 300, None)).unwrap();
+        fixture.append(0, &batch(1, 300, None)).unwrap();
     }
-    bench.commit();
-    let last = bench.log.inner.state().segments.last().unwrap().clone();
+    fixture.commit();
+    let last = fixture.log.inner.state().segments.last().unwrap().clone();
     let again = machine.after(false);
-    Bench::open(&again, &small()).unwrap();
-    let said = again.said().remove(0);
-    assert_eq!(said, format!("t-0 is 0..60, {} batches read, 0 bytes dropped", 60 - last.base));
+    Fixture::open(&again, &small_segments()).unwrap();
+    let event = again.event_texts().remove(0);
+    assert_eq!(event, format!("t-0 is 0..60, {} batches read, 0 bytes dropped", 60 - last.base));
     assert_eq!(again.work("log_recover"), (1, last.bytes - 48));
 }
 
 #[test]
 fn recovery_overwrites_no_durable_byte() {
-    let (machine, name, all) = commits(&long());
+    let (machine, name, all) = commits(&large_segments());
     let machine = machine.after(true);
     let before = machine.files()[&name].clone();
-    assert_eq!(Bench::open(&machine, &long()).unwrap().all(1).unwrap(), all);
+    assert_eq!(Fixture::open(&machine, &large_segments()).unwrap().all(1).unwrap(), all);
     assert_eq!(machine.overwritten(), 0);
     assert!(machine.files()[&name].starts_with(&before));
 }

@@ -8,17 +8,17 @@
 use super::epochs::Epochs;
 use super::producers::{Producers, take};
 use crate::batch::Batch;
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// An index entry, which points to a marker in the segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct IndexEntry {
     /// The offset of the first record after the marker.
     pub(crate) offset: i64,
     /// The marker's byte position in the file.
-    pub(crate) at: u64,
+    pub(crate) position: u64,
     /// The largest timestamp in the segment before the marker, in ms since the Unix epoch.
-    pub(crate) latest: i64,
+    pub(crate) max_timestamp: i64,
 }
 
 /// The metadata and sparse index of one segment file.
@@ -31,63 +31,63 @@ pub(crate) struct Segment {
     /// The length of the segment file.
     pub(crate) bytes: u64,
     /// The largest record timestamp, in ms since the Unix epoch.
-    pub(crate) latest: i64,
+    pub(crate) max_timestamp: i64,
     /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
     /// The index entries, in ascending order.
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<IndexEntry>,
 }
 
 /// Returns the directory of a partition's log.
-pub(crate) fn folder(place: &Place) -> String {
+pub(crate) fn log_dir(place: &PartitionId) -> String {
     format!("log/{place}/")
 }
 
 /// Returns the temporary path of a new segment, before it is renamed.
-pub(crate) fn begun_file(place: &Place) -> String {
+pub(crate) fn temp_segment_file(place: &PartitionId) -> String {
     format!("log/{place}/begun")
 }
 
 /// Returns the path of the segment with base offset `base`.
-pub(crate) fn log_file(place: &Place, base: i64) -> String {
+pub(crate) fn log_file(place: &PartitionId, base: i64) -> String {
     format!("log/{place}/{base:020}.log")
 }
 
 /// Returns the path of the index for the segment with base offset `base`.
-pub(crate) fn index_file(place: &Place, base: i64) -> String {
+pub(crate) fn index_file(place: &PartitionId, base: i64) -> String {
     format!("log/{place}/{base:020}.index")
 }
 
 /// Returns a checksum of the partition's name, which identifies its log.
-pub(crate) fn place_sum(place: &Place) -> u32 {
+pub(crate) fn partition_crc(place: &PartitionId) -> u32 {
     crc32c::crc32c(place.to_string().as_bytes())
 }
 
 impl Segment {
     /// Creates an empty segment, which holds only its header.
     pub(crate) fn new(base: i64, salt: u32) -> Segment {
-        let bytes = super::frame::FRAME as u64;
-        let latest = i64::MIN;
-        Segment { base, end: base, bytes, latest, salt, entries: Vec::new() }
+        let bytes = super::frame::FRAME_LEN as u64;
+        let max_timestamp = i64::MIN;
+        Segment { base, end: base, bytes, max_timestamp, salt, entries: Vec::new() }
     }
 
     /// Accounts for an appended marker, and indexes it if `interval` bytes have passed since the
     /// last entry.
-    pub(crate) fn mark(&mut self, interval: u64) {
+    pub(crate) fn add_marker(&mut self, interval: u64) {
         let offset = self.end;
         let at = self.bytes;
-        let latest = self.latest;
-        self.bytes += super::frame::FRAME as u64;
-        if self.entries.last().is_none_or(|entry| at - entry.at >= interval) {
-            self.entries.push(Entry { offset, at, latest });
+        let max_timestamp = self.max_timestamp;
+        self.bytes += super::frame::FRAME_LEN as u64;
+        if self.entries.last().is_none_or(|entry| at - entry.position >= interval) {
+            self.entries.push(IndexEntry { offset, position: at, max_timestamp });
         }
     }
 
     /// Accounts for an appended batch.
-    pub(crate) fn batch(&mut self, batch: &Batch) {
+    pub(crate) fn add_batch(&mut self, batch: &Batch) {
         self.end = batch.last() + 1;
         self.bytes += batch.len();
-        self.latest = self.latest.max(batch.header().max_timestamp);
+        self.max_timestamp = self.max_timestamp.max(batch.header().max_timestamp);
     }
 
     /// Returns the record offset and file position from which to scan for `offset`. The position is
@@ -95,25 +95,29 @@ impl Segment {
     pub(crate) fn seek(&self, offset: i64) -> (i64, u64) {
         let after = self.entries.partition_point(|entry| entry.offset <= offset);
         let entry = after.checked_sub(1).map(|i| self.entries[i]);
-        entry.map_or((self.base, super::frame::FRAME as u64), |entry| (entry.offset, entry.at))
+        entry.map_or((self.base, super::frame::FRAME_LEN as u64), |entry| {
+            (entry.offset, entry.position)
+        })
     }
 
     /// Returns the offset from which to search for the first record with a timestamp of at least
     /// `ms`.
     pub(crate) fn seek_time(&self, ms: i64) -> i64 {
-        let after = self.entries.partition_point(|entry| entry.latest < ms);
+        let after = self.entries.partition_point(|entry| entry.max_timestamp < ms);
         after.checked_sub(1).map_or(self.base, |i| self.entries[i].offset)
     }
 
     /// Rewinds the metadata to just before the marker from which a scan for `offset` starts.
-    pub(crate) fn cut_before(&mut self, offset: i64) {
+    pub(crate) fn rewind_to_marker(&mut self, offset: i64) {
         let keep = self.entries.partition_point(|entry| entry.offset <= offset);
         let at = keep.checked_sub(1).map(|i| self.entries[i]);
         let new = Segment::new(self.base, self.salt);
-        let (end, bytes, latest) =
-            at.map_or((new.end, new.bytes, new.latest), |at| (at.offset, at.at, at.latest));
+        let (end, bytes, max_timestamp) = at
+            .map_or((new.end, new.bytes, new.max_timestamp), |at| {
+                (at.offset, at.position, at.max_timestamp)
+            });
         self.entries.truncate(keep.saturating_sub(1));
-        (self.end, self.bytes, self.latest) = (end, bytes, latest);
+        (self.end, self.bytes, self.max_timestamp) = (end, bytes, max_timestamp);
     }
 
     /// Encodes the index file: a checksum of the rest, salt, offsets, length, largest timestamp,
@@ -124,12 +128,12 @@ impl Segment {
         out.extend_from_slice(&self.base.to_be_bytes());
         out.extend_from_slice(&self.end.to_be_bytes());
         out.extend_from_slice(&self.bytes.to_be_bytes());
-        out.extend_from_slice(&self.latest.to_be_bytes());
+        out.extend_from_slice(&self.max_timestamp.to_be_bytes());
         out.extend_from_slice(&(self.entries.len() as u32).to_be_bytes());
         for entry in &self.entries {
             out.extend_from_slice(&entry.offset.to_be_bytes());
-            out.extend_from_slice(&entry.at.to_be_bytes());
-            out.extend_from_slice(&entry.latest.to_be_bytes());
+            out.extend_from_slice(&entry.position.to_be_bytes());
+            out.extend_from_slice(&entry.max_timestamp.to_be_bytes());
         }
         out.extend_from_slice(&(epochs.len() as u32).to_be_bytes());
         for (epoch, start) in epochs {
@@ -159,18 +163,22 @@ impl Segment {
         let base = number()? as i64;
         let end = number()? as i64;
         let bytes = number()?;
-        let latest = number()? as i64;
-        let mut segment = Segment { base, end, bytes, latest, salt, entries: Vec::new() };
+        let max_timestamp = number()? as i64;
+        let mut segment = Segment { base, end, bytes, max_timestamp, salt, entries: Vec::new() };
         for _ in 0..u32::from_be_bytes(take(&mut from)?) {
             let mut number = || Some(u64::from_be_bytes(take(&mut from)?));
             let offset = number()? as i64;
             let at = number()?;
-            segment.entries.push(Entry { offset, at, latest: number()? as i64 });
+            segment.entries.push(IndexEntry {
+                offset,
+                position: at,
+                max_timestamp: number()? as i64,
+            });
         }
         let mut known = epochs.clone();
         for _ in 0..u32::from_be_bytes(take(&mut from)?) {
             let epoch = i32::from_be_bytes(take(&mut from)?);
-            if !known.note(epoch, i64::from_be_bytes(take(&mut from)?)) {
+            if !known.assign(epoch, i64::from_be_bytes(take(&mut from)?)) {
                 return None;
             }
         }

@@ -12,16 +12,16 @@ use std::io;
 use bytes::Bytes;
 use host::{Chunks, Class, Disk, File, OpenMode, Rng};
 
-use super::frame::{FRAME, Head, Mark, stamp};
-use super::segment::{Segment, begun_file, index_file, log_file, place_sum};
+use super::frame::{FRAME_LEN, Marker, SegmentHeader, extend_stamp_crc};
+use super::segment::{Segment, index_file, log_file, partition_crc, temp_segment_file};
 use crate::batch::Batch;
-use crate::place::Place;
+use crate::place::PartitionId;
 
 /// The I/O class of log writes.
-pub(crate) const LOG: Class = Class("log");
+pub(crate) const LOG_CLASS: Class = Class("log");
 
 /// The segment that is open for appending.
-pub(crate) struct Open {
+pub(crate) struct ActiveSegment {
     /// The segment file.
     pub(crate) file: File,
     /// The random seed for the checksums of the segment's markers.
@@ -31,30 +31,30 @@ pub(crate) struct Open {
     /// The number of durable bytes.
     pub(crate) durable: u64,
     /// The number of bytes that a marker in the file confirms as durable, not counting that marker.
-    pub(crate) vouched: u64,
+    pub(crate) confirmed: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) stamps: u32,
+    pub(crate) stamp_crc: u32,
 }
 
 /// The writer of one log.
 pub(crate) struct Writer {
     pub(crate) disk: Disk,
-    pub(crate) place: Place,
+    pub(crate) place: PartitionId,
     /// Generates the salts of new segments.
     pub(crate) salts: Rng,
     /// The number of bytes between markers.
     pub(crate) interval: u64,
     /// `None` before the first segment, and after a segment was closed but the next could not be
     /// created.
-    pub(crate) open: Option<Open>,
+    pub(crate) active: Option<ActiveSegment>,
 }
 
 /// Adds context to a write error, because disk errors name the file but not the operation.
-fn unwritten(error: io::Error) -> io::Error {
+fn write_error(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("a write failed: {error}"))
 }
 
-fn unsynced(error: io::Error) -> io::Error {
+fn fsync_error(error: io::Error) -> io::Error {
     io::Error::other(format!("a sync failed: {error}"))
 }
 
@@ -63,91 +63,93 @@ impl Writer {
     /// precedes.
     pub(crate) async fn append(&mut self, batches: &[Batch]) -> io::Result<Vec<usize>> {
         let interval = self.interval;
-        let open = self.open.as_mut().expect("a segment must be created before appending");
+        let open = self.active.as_mut().expect("a segment must be created before appending");
         let mut rope = Chunks::new();
-        let mut marks = Vec::new();
+        let mut markers = Vec::new();
         let mut len = open.len;
-        let mut marked = None;
-        let mut stamps = open.stamps;
+        let mut last_marker = None;
+        let mut stamp_crc = open.stamp_crc;
         for (i, batch) in batches.iter().enumerate() {
-            if marked.is_none_or(|at| len - at >= interval) {
+            if last_marker.is_none_or(|at| len - at >= interval) {
                 let offset = batch.first();
-                let mark = Mark { offset, at: len, durable: open.durable, stamps };
+                let mark = Marker { offset, position: len, durable: open.durable, stamp_crc };
                 rope.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
-                marks.push(i);
-                (marked, stamps) = (Some(len), 0);
-                len += FRAME as u64;
+                markers.push(i);
+                (last_marker, stamp_crc) = (Some(len), 0);
+                len += FRAME_LEN as u64;
             }
             rope.extend(&batch.chunks());
-            stamps = stamp(stamps, batch);
+            stamp_crc = extend_stamp_crc(stamp_crc, batch);
             len += batch.len();
         }
-        let at = open.file.append(LOG, rope).await.map_err(unwritten)?;
+        let at = open.file.append(LOG_CLASS, rope).await.map_err(write_error)?;
         assert_eq!(at, open.len, "the log of {} was modified by another writer", self.place);
-        (open.len, open.stamps, open.vouched) = (len, stamps, open.durable);
-        Ok(marks)
+        (open.len, open.stamp_crc, open.confirmed) = (len, stamp_crc, open.durable);
+        Ok(markers)
     }
 
     /// Whether there are durable bytes that no marker confirms yet.
-    pub(crate) fn owes_mark(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| open.vouched < open.durable)
+    pub(crate) fn needs_marker(&self) -> bool {
+        self.active.as_ref().is_some_and(|open| open.confirmed < open.durable)
     }
 
     /// Appends a marker on its own, without an fsync. It survives a process exit, and the OS writes
     /// it back soon.
-    pub(crate) async fn mark(&mut self, offset: i64) -> io::Result<()> {
-        let Some(open) = &mut self.open else { return Ok(()) };
+    pub(crate) async fn append_marker(&mut self, offset: i64) -> io::Result<()> {
+        let Some(open) = &mut self.active else { return Ok(()) };
         // If this write fails, the next commit includes a marker anyway.
-        open.vouched = open.durable;
-        let mark = Mark { offset, at: open.len, durable: open.durable, stamps: open.stamps };
+        open.confirmed = open.durable;
+        let mark =
+            Marker { offset, position: open.len, durable: open.durable, stamp_crc: open.stamp_crc };
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
-        open.file.append(LOG, mark.into()).await.map_err(unwritten)?;
-        open.len += FRAME as u64;
-        open.stamps = 0;
+        open.file.append(LOG_CLASS, mark.into()).await.map_err(write_error)?;
+        open.len += FRAME_LEN as u64;
+        open.stamp_crc = 0;
         Ok(())
     }
 
     /// Fsyncs the active segment.
     pub(crate) async fn sync(&mut self) -> io::Result<()> {
-        if let Some(open) = &mut self.open {
+        if let Some(open) = &mut self.active {
             let len = open.len;
-            open.file.sync(LOG).await.map_err(unsynced)?;
+            open.file.sync(LOG_CLASS).await.map_err(fsync_error)?;
             open.durable = len;
         }
         Ok(())
     }
 
     /// Fsyncs and closes the active segment, and writes `index` to its index file.
-    pub(crate) async fn leave(&mut self, base: i64, index: Vec<u8>) -> io::Result<()> {
+    pub(crate) async fn close_segment(&mut self, base: i64, index: Vec<u8>) -> io::Result<()> {
         self.sync().await?;
-        self.open = None;
+        self.active = None;
         write_index(&self.disk, &self.place, base, index).await;
         Ok(())
     }
 
     /// Creates the segment with base offset `base`. After a partial failure, a retry starts from
     /// scratch.
-    pub(crate) async fn begin(&mut self, base: i64) -> io::Result<Segment> {
+    pub(crate) async fn create_segment(&mut self, base: i64) -> io::Result<Segment> {
         let salt = self.salts.between(1, u64::from(u32::MAX)) as u32;
-        let begun = begun_file(&self.place);
-        let file = self.disk.open(&begun, OpenMode::Fresh).await.map_err(unwritten)?;
-        let head = Head { base, salt, place: place_sum(&self.place) };
+        let temp = temp_segment_file(&self.place);
+        let file = self.disk.open(&temp, OpenMode::Fresh).await.map_err(write_error)?;
+        let head = SegmentHeader { base, salt, partition_crc: partition_crc(&self.place) };
         let bytes = Bytes::copy_from_slice(&head.encode());
-        file.append(LOG, bytes.into()).await.map_err(unwritten)?;
-        file.sync(LOG).await.map_err(unsynced)?;
+        file.append(LOG_CLASS, bytes.into()).await.map_err(write_error)?;
+        file.sync(LOG_CLASS).await.map_err(fsync_error)?;
         let name = log_file(&self.place, base);
-        self.disk.rename(&begun, &name).await.map_err(unwritten)?;
-        self.disk.sync_dir().await.map_err(unsynced)?;
-        let len = FRAME as u64;
-        self.open = Some(Open { file, salt, len, durable: len, vouched: len, stamps: 0 });
+        self.disk.rename(&temp, &name).await.map_err(write_error)?;
+        self.disk.sync_dir().await.map_err(fsync_error)?;
+        let len = FRAME_LEN as u64;
+        self.active =
+            Some(ActiveSegment { file, salt, len, durable: len, confirmed: len, stamp_crc: 0 });
         Ok(Segment::new(base, salt))
     }
 }
 
 /// Writes an index file and ignores errors. An incomplete index is detected and rebuilt later.
-pub(crate) async fn write_index(disk: &Disk, place: &Place, base: i64, index: Vec<u8>) {
+pub(crate) async fn write_index(disk: &Disk, place: &PartitionId, base: i64, index: Vec<u8>) {
     if let Ok(file) = disk.open(&index_file(place, base), OpenMode::Fresh).await {
-        let _ = file.append(LOG, index.into()).await;
+        let _ = file.append(LOG_CLASS, index.into()).await;
     }
 }
 

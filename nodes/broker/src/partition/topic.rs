@@ -11,15 +11,15 @@ impl Partition {
     }
 
     /// Sets the minimum ISR size for acks=all.
-    pub(crate) fn need(&mut self, min_isr: usize) {
+    pub(crate) fn set_min_isr(&mut self, min_isr: usize) {
         self.min_isr = min_isr;
     }
 
     /// Marks the topic as deleted.
     pub(crate) fn remove(&mut self) -> Effects {
         // Wake waiting fetches even if this broker was not the leader.
-        let effects = Effects { lost: true, ..self.retire() };
-        self.role = Role::Gone;
+        let effects = Effects { leadership_lost: true, ..self.retire() };
+        self.role = Role::Deleted;
         effects
     }
 }

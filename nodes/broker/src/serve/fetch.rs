@@ -16,45 +16,45 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::Notify;
 
-use super::Answer;
+use super::HandlerResult;
 use crate::api::REPLICA_FETCH;
 use crate::batch::{Batch, Codec};
 use crate::event::BrokerEvent as Event;
-use crate::follow::BOOT_TAG;
-use crate::replica::{Found, Replica};
+use crate::follow::BROKER_EPOCH_TAG;
+use crate::replica::{FetchLookup, Replica};
 use crate::server::Broker;
-use crate::wire::{Fetched, FetchedPartition, FetchedTopic};
+use crate::wire::{FetchResult, FetchedPartition, FetchedTopic};
 
 /// The upper limit on a request's `max_wait_ms`.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// The first Fetch version that supports zstd-compressed batches (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 
 /// One partition of a fetch request.
-struct Wanted {
+struct RequestedPartition {
     replica: Result<Arc<Replica>, Kafka>,
-    of: FetchPartition,
+    params: FetchPartition,
 }
 
 /// A fetch request in progress.
 struct Fetch<'a> {
     broker: &'a Broker,
     /// The follower's broker id, or `None` for a consumer.
-    by: Option<i32>,
+    follower_id: Option<i32>,
     /// Whether the request's version supports zstd.
-    knows_zstd: bool,
-    most: u64,
-    topics: Vec<(StrBytes, Vec<Wanted>)>,
+    supports_zstd: bool,
+    max_bytes: u64,
+    topics: Vec<(StrBytes, Vec<RequestedPartition>)>,
 }
 
 /// Removes a fetch's watchers when dropped, however the wait ends.
-struct Watch<'a> {
-    topics: &'a [(StrBytes, Vec<Wanted>)],
+struct WatchGuard<'a> {
+    topics: &'a [(StrBytes, Vec<RequestedPartition>)],
     token: u64,
 }
 
-impl Drop for Watch<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         for replica in
             self.topics.iter().flat_map(|(_, w)| w).filter_map(|w| w.replica.as_ref().ok())
@@ -70,82 +70,84 @@ pub(super) async fn fetch(
     (version, correlation): (i16, i32),
     request: FetchRequest,
     signal: &Arc<Notify>,
-) -> Answer {
-    let by = (request.replica_id.0 >= 0).then_some(request.replica_id.0);
-    let boot = request.unknown_tagged_fields.get(&BOOT_TAG);
-    let boot = boot.and_then(|boot| boot[..].try_into().ok()).map_or(-1, i64::from_be_bytes);
-    let mut named = BTreeSet::new();
-    let twice = request.topics.iter().any(|topic| {
-        topic.partitions.iter().any(|of| !named.insert((topic.topic.clone(), of.partition)))
+) -> HandlerResult {
+    let follower_id = (request.replica_id.0 >= 0).then_some(request.replica_id.0);
+    let broker_epoch = request.unknown_tagged_fields.get(&BROKER_EPOCH_TAG);
+    let broker_epoch = broker_epoch
+        .and_then(|broker_epoch| broker_epoch[..].try_into().ok())
+        .map_or(-1, i64::from_be_bytes);
+    let mut seen = BTreeSet::new();
+    let has_duplicates = request.topics.iter().any(|topic| {
+        topic.partitions.iter().any(|params| !seen.insert((topic.topic.clone(), params.partition)))
     });
-    let class = Class(if by.is_some() { REPLICA_FETCH } else { "fetch" });
-    let refuse = |error: Kafka| {
-        let none = Fetched { error: error.code(), topics: Vec::new() };
+    let class = Class(if follower_id.is_some() { REPLICA_FETCH } else { "fetch" });
+    let reject = |error: Kafka| {
+        let none = FetchResult { error: error.code(), topics: Vec::new() };
         Ok(Some((class, none.response(version, correlation)?)))
     };
-    if twice {
+    if has_duplicates {
         // A duplicate partition would have its waiters checked once per occurrence.
-        return refuse(Kafka::InvalidRequest);
+        return reject(Kafka::InvalidRequest);
     }
     if request.session_id != 0 {
-        return refuse(Kafka::FetchSessionIdNotFound);
+        return reject(Kafka::FetchSessionIdNotFound);
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let most = u64::try_from(request.max_bytes).unwrap_or(0).min(broker.own.fetch_max.0);
-    let enough = u64::try_from(request.min_bytes).unwrap_or(0).min(most);
+    let max_bytes = u64::try_from(request.max_bytes).unwrap_or(0).min(broker.own.fetch_max.0);
+    let min_bytes = u64::try_from(request.min_bytes).unwrap_or(0).min(max_bytes);
     let topics = request.topics.into_iter().map(|topic| {
-        let wanted = topic.partitions.into_iter().map(|of| {
-            let replica = super::find(broker, &topic.topic, of.partition);
-            Wanted { replica, of }
+        let requested = topic.partitions.into_iter().map(|params| {
+            let replica = super::find_replica(broker, &topic.topic, params.partition);
+            RequestedPartition { replica, params }
         });
-        (topic.topic.0.clone(), wanted.collect())
+        (topic.topic.0.clone(), requested.collect())
     });
-    let knows_zstd = version >= ZSTD_SINCE;
-    let fetch = Fetch { broker, by, knows_zstd, most, topics: topics.collect() };
-    if let Some(follower) = by
-        && !fetch.acknowledge((follower, boot))
+    let supports_zstd = version >= ZSTD_SINCE;
+    let fetch = Fetch { broker, follower_id, supports_zstd, max_bytes, topics: topics.collect() };
+    if let Some(follower) = follower_id
+        && !fetch.acknowledge((follower, broker_epoch))
     {
-        return refuse(Kafka::StaleBrokerEpoch);
+        return reject(Kafka::StaleBrokerEpoch);
     }
-    let fetched = fetch.wait(wait.min(LONGEST), enough, signal).await;
+    let fetched = fetch.wait(wait.min(MAX_WAIT), min_bytes, signal).await;
     Ok(Some((class, fetched.response(version, correlation)?)))
 }
 
 impl Fetch<'_> {
-    fn wanted(&self) -> impl Iterator<Item = &Wanted> {
-        self.topics.iter().flat_map(|(_, wanted)| wanted)
+    fn partitions(&self) -> impl Iterator<Item = &RequestedPartition> {
+        self.topics.iter().flat_map(|(_, requested)| requested)
     }
 
-    fn find(&self, replica: &Replica, of: &FetchPartition) -> Found {
-        let epoch = of.current_leader_epoch;
-        let last = of.last_fetched_epoch;
-        replica.find(self.by, epoch, of.fetch_offset, last)
+    fn lookup(&self, replica: &Replica, params: &FetchPartition) -> FetchLookup {
+        let epoch = params.current_leader_epoch;
+        let last = params.last_fetched_epoch;
+        replica.lookup(self.follower_id, epoch, params.fetch_offset, last)
     }
 
     /// Treats a follower's fetch offsets as acknowledgements, for each partition where its log
     /// matches. Returns `false` if its broker epoch is stale, because offsets from before a restart
     /// may no longer be valid.
     fn acknowledge(&self, follower: (i32, i64)) -> bool {
-        self.wanted().all(|Wanted { replica, of }| {
+        self.partitions().all(|RequestedPartition { replica, params }| {
             let Ok(replica) = replica else { return true };
-            let agrees = matches!(self.find(replica, of), Found::Records { .. });
-            let epoch = of.current_leader_epoch;
-            let ends = (of.log_start_offset.max(0), of.fetch_offset);
-            let heard = || replica.fetched(follower, epoch, ends);
+            let log_matches = matches!(self.lookup(replica, params), FetchLookup::Records { .. });
+            let epoch = params.current_leader_epoch;
+            let ends = (params.log_start_offset.max(0), params.fetch_offset);
+            let record_fetch = || replica.on_follower_fetch(follower, epoch, ends);
             // Any other error is detected again when the partition is read.
-            !agrees || heard() != Err(Kafka::StaleBrokerEpoch)
+            !log_matches || record_fetch() != Err(Kafka::StaleBrokerEpoch)
         })
     }
 
     /// Returns whether the fetch must respond immediately, and whether any records are available.
-    fn look(&self) -> (bool, bool) {
+    fn check_partitions(&self) -> (bool, bool) {
         let mut urgent = false;
         let mut any = false;
-        for Wanted { replica, of } in self.wanted() {
-            let found = replica.as_ref().map(|replica| self.find(replica, of));
+        for RequestedPartition { replica, params } in self.partitions() {
+            let found = replica.as_ref().map(|replica| self.lookup(replica, params));
             match found {
-                Ok(Found::Records { before, .. }) => any |= before > of.fetch_offset,
-                Ok(Found::Error(Kafka::OffsetNotAvailable)) => {}
+                Ok(FetchLookup::Records { before, .. }) => any |= before > params.fetch_offset,
+                Ok(FetchLookup::Error(Kafka::OffsetNotAvailable)) => {}
                 _ => urgent = true,
             }
         }
@@ -153,46 +155,46 @@ impl Fetch<'_> {
     }
 
     /// Waits until `min_bytes` are available or the wait expires, and reads the records.
-    async fn wait(&self, wait: Duration, enough: u64, signal: &Arc<Notify>) -> Fetched {
+    async fn wait(&self, wait: Duration, min_bytes: u64, signal: &Arc<Notify>) -> FetchResult {
         let clock = self.broker.host.clock();
-        let until = clock.now() + wait;
+        let deadline = clock.now() + wait;
         loop {
-            let (urgent, any) = self.look();
-            let late = clock.now() >= until;
-            if urgent || any || late || enough == 0 {
+            let (urgent, any) = self.check_partitions();
+            let timed_out = clock.now() >= deadline;
+            if urgent || any || timed_out || min_bytes == 0 {
                 let (fetched, more) = self.read().await;
-                if urgent || late || more || fetched.records() >= enough {
+                if urgent || timed_out || more || fetched.record_bytes() >= min_bytes {
                     return fetched;
                 }
             }
-            let token = self.broker.number();
-            let watch = Watch { topics: &self.topics, token };
-            for Wanted { replica, of } in self.wanted() {
+            let token = self.broker.unique_id();
+            let watch = WatchGuard { topics: &self.topics, token };
+            for RequestedPartition { replica, params } in self.partitions() {
                 let Ok(replica) = replica else { continue };
                 // Records that are already available but below `min_bytes` must not wake the fetch
                 // again.
-                let seen = match self.find(replica, of) {
-                    Found::Records { before, .. } => before.max(of.fetch_offset),
-                    _ => of.fetch_offset,
+                let seen = match self.lookup(replica, params) {
+                    FetchLookup::Records { before, .. } => before.max(params.fetch_offset),
+                    _ => params.fetch_offset,
                 };
-                replica.watch(seen, self.by.is_some(), signal, token);
+                replica.watch(seen, self.follower_id.is_some(), signal, token);
             }
-            let _ = clock.within(until.since(clock.now()), signal.notified()).await;
+            let _ = clock.within(deadline.since(clock.now()), signal.notified()).await;
             drop(watch);
         }
     }
 
     /// Reads the available records up to the size limits. Also returns whether records were left
     /// out, in which case waiting longer would not help.
-    async fn read(&self) -> (Fetched, bool) {
-        let mut left = self.most;
+    async fn read(&self) -> (FetchResult, bool) {
+        let mut left = self.max_bytes;
         let mut first = true;
         let mut more = false;
         let mut topics = Vec::with_capacity(self.topics.len());
-        for (name, wanted) in &self.topics {
-            let mut partitions = Vec::with_capacity(wanted.len());
-            for wanted in wanted {
-                let (part, rest) = self.read_one(wanted, left, first).await;
+        for (name, requested) in &self.topics {
+            let mut partitions = Vec::with_capacity(requested.len());
+            for requested in requested {
+                let (part, rest) = self.read_one(requested, left, first).await;
                 more |= rest;
                 first &= part.records.is_empty();
                 left = left.saturating_sub(part.records.len());
@@ -200,46 +202,60 @@ impl Fetch<'_> {
             }
             topics.push(FetchedTopic { name: name.clone(), partitions });
         }
-        (Fetched { error: 0, topics }, more)
+        (FetchResult { error: 0, topics }, more)
     }
 
     /// Sets a partition's error code. A follower whose offset is out of range also gets the offset
     /// to restart from.
-    fn refuse(&self, out: FetchedPartition, replica: &Replica, error: Kafka) -> FetchedPartition {
-        let follower = error == Kafka::OffsetOutOfRange && self.by.is_some();
+    fn with_error(
+        &self,
+        out: FetchedPartition,
+        replica: &Replica,
+        error: Kafka,
+    ) -> FetchedPartition {
+        let follower = error == Kafka::OffsetOutOfRange && self.follower_id.is_some();
         let start = if follower { replica.log.base() } else { out.start };
         FetchedPartition { error: error.code(), start, ..out }
     }
 
-    async fn read_one(&self, wanted: &Wanted, left: u64, first: bool) -> (FetchedPartition, bool) {
-        let Wanted { replica, of } = wanted;
+    async fn read_one(
+        &self,
+        requested: &RequestedPartition,
+        left: u64,
+        first: bool,
+    ) -> (FetchedPartition, bool) {
+        let RequestedPartition { replica, params } = requested;
         let watermark = -1;
         let start = -1;
         let none = FetchedPartition::default();
-        let mut out = FetchedPartition { partition: of.partition, watermark, start, ..none };
-        let found = replica.as_ref().map(|replica| (replica, self.find(replica, of)));
+        let mut out = FetchedPartition { partition: params.partition, watermark, start, ..none };
+        let found = replica.as_ref().map(|replica| (replica, self.lookup(replica, params)));
         let (replica, before, watermark, epoch) = match found {
-            Ok((replica, Found::Records { before, watermark, epoch })) => {
+            Ok((replica, FetchLookup::Records { before, watermark, epoch })) => {
                 (replica, before, watermark, epoch)
             }
-            Ok((replica, Found::Diverging(epoch, end))) => {
-                (out.watermark, out.start) = (replica.see(|p| p.watermark()), replica.log.start());
+            Ok((replica, FetchLookup::Diverging(epoch, end))) => {
+                (out.watermark, out.start) =
+                    (replica.with_partition(|p| p.watermark()), replica.log.start());
                 out.diverging = Some((epoch, end));
                 return (out, false);
             }
-            Ok((replica, Found::Error(error))) => return (self.refuse(out, replica, error), false),
+            Ok((replica, FetchLookup::Error(error))) => {
+                return (self.with_error(out, replica, error), false);
+            }
             Err(error) => return (FetchedPartition { error: error.code(), ..out }, false),
         };
         (out.watermark, out.start) = (watermark, replica.log.start());
-        let max = left.min(u64::try_from(of.partition_max_bytes).unwrap_or(0));
-        if before <= of.fetch_offset || (left == 0 && !first) {
-            return (out, before > of.fetch_offset);
+        let max = left.min(u64::try_from(params.partition_max_bytes).unwrap_or(0));
+        if before <= params.fetch_offset || (left == 0 && !first) {
+            return (out, before > params.fetch_offset);
         }
         let mut more = false;
-        match replica.log.read(of.fetch_offset, before, max).await {
+        match replica.log.read(params.fetch_offset, before, max).await {
             Ok(mut batches) => {
-                let known = |batch: &Batch| self.knows_zstd || batch.codec() != Some(Codec::Zstd);
-                let readable = batches.iter().take_while(|batch| known(batch)).count();
+                let supported =
+                    |batch: &Batch| self.supports_zstd || batch.codec() != Some(Codec::Zstd);
+                let readable = batches.iter().take_while(|batch| supported(batch)).count();
                 if readable == 0 && !batches.is_empty() {
                     out.error = Kafka::UnsupportedCompressionType.code();
                     (out.watermark, out.start) = (-1, -1);
@@ -260,7 +276,7 @@ impl Fetch<'_> {
                     epoch,
                     first: head.first(),
                     last: tail.last(),
-                    to: self.by.unwrap_or(-1),
+                    to: self.follower_id.unwrap_or(-1),
                     watermark,
                 });
                 for batch in &batches {
@@ -268,8 +284,8 @@ impl Fetch<'_> {
                 }
             }
             // The records were deleted during the read.
-            Err(_) if of.fetch_offset < replica.log.base() => {
-                return (self.refuse(out, replica, Kafka::OffsetOutOfRange), false);
+            Err(_) if params.fetch_offset < replica.log.base() => {
+                return (self.with_error(out, replica, Kafka::OffsetOutOfRange), false);
             }
             Err(_) => out.error = Kafka::KafkaStorageError.code(),
         }

@@ -18,7 +18,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{ListOffsetsResponse, OffsetForLeaderEpochResponse};
 
-use super::{OPENING, find, find_leader};
+use super::{PARTITION_OPEN_TIMEOUT, find_leader, find_replica};
 use crate::replica::Replica;
 use crate::server::Broker;
 
@@ -34,22 +34,22 @@ pub(super) async fn list(
     version: i16,
 ) -> ListOffsetsResponse {
     let follower = request.replica_id.0 >= 0;
-    let opens = broker.host.now() + OPENING;
-    let mut named = BTreeSet::new();
+    let open_deadline = broker.host.now() + PARTITION_OPEN_TIMEOUT;
+    let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in topic.partitions {
+        for query in topic.partitions {
             let out = ListOffsetsPartitionResponse::default()
-                .with_partition_index(asked.partition_index)
+                .with_partition_index(query.partition_index)
                 .with_timestamp(-1)
                 .with_offset(-1)
                 .with_leader_epoch(-1);
-            let index = asked.partition_index;
-            let found = match named.insert((topic.name.clone(), index)) {
+            let index = query.partition_index;
+            let found = match seen.insert((topic.name.clone(), index)) {
                 false => Err(Kafka::InvalidRequest),
-                true => match find_leader(broker, &topic.name, index, opens).await {
-                    Ok(replica) => offset(&replica, &asked, follower).await,
+                true => match find_leader(broker, &topic.name, index, open_deadline).await {
+                    Ok(replica) => lookup_offset(&replica, &query, follower).await,
                     Err(code) => Err(code),
                 },
             };
@@ -66,27 +66,27 @@ pub(super) async fn list(
                 Err(code) => out.with_error_code(code.code()),
             });
         }
-        let told = ListOffsetsTopicResponse::default().with_name(topic.name);
-        topics.push(told.with_partitions(partitions));
+        let response = ListOffsetsTopicResponse::default().with_name(topic.name);
+        topics.push(response.with_partitions(partitions));
     }
     ListOffsetsResponse::default().with_topics(topics)
 }
 
 /// Returns the timestamp, offset and leader epoch for one partition's query.
-async fn offset(
+async fn lookup_offset(
     replica: &Replica,
-    asked: &ListOffsetsPartition,
+    query: &ListOffsetsPartition,
     follower: bool,
 ) -> Result<(i64, i64, i32), Kafka> {
-    let (visible, epoch) = replica.see(|partition| {
-        partition.admits(asked.current_leader_epoch)?;
+    let (visible, epoch) = replica.with_partition(|partition| {
+        partition.check_leader_epoch(query.current_leader_epoch)?;
         let visible = match follower {
             true => Ok(replica.log.end()),
-            false => partition.visible(),
+            false => partition.visible_end(),
         };
         Ok((visible, partition.epoch()))
     })?;
-    match asked.timestamp {
+    match query.timestamp {
         EARLIEST => {
             let start = replica.log.start();
             Ok((-1, start, replica.log.epoch_at(start)))
@@ -107,25 +107,25 @@ async fn offset(
 }
 
 /// Handles OffsetForLeaderEpoch.
-pub(super) fn epoch_ends(
+pub(super) fn epoch_end_offsets(
     broker: &Broker,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {
-        let ends = topic.partitions.iter().map(|asked| {
+        let ends = topic.partitions.iter().map(|query| {
             let out = EpochEndOffset::default()
-                .with_partition(asked.partition)
+                .with_partition(query.partition)
                 .with_leader_epoch(-1)
                 .with_end_offset(-1);
-            let found = find(broker, &topic.topic, asked.partition).and_then(|replica| {
-                let now = replica.see(|partition| {
-                    partition.admits(asked.current_leader_epoch)?;
+            let found = find_replica(broker, &topic.topic, query.partition).and_then(|replica| {
+                let current = replica.with_partition(|partition| {
+                    partition.check_leader_epoch(query.current_leader_epoch)?;
                     Ok(partition.epoch())
                 })?;
-                Ok(match asked.leader_epoch {
-                    epoch if epoch == now => (now, replica.log.end()),
+                Ok(match query.leader_epoch {
+                    epoch if epoch == current => (current, replica.log.end()),
                     // The epoch is undefined or has not started yet.
-                    epoch if epoch < 0 || epoch > now => (-1, -1),
+                    epoch if epoch < 0 || epoch > current => (-1, -1),
                     epoch => replica.log.end_of_epoch(epoch),
                 })
             });

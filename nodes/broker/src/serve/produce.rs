@@ -16,13 +16,13 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Answer, Entry, OPENING, Turn};
-use crate::batch::{self, Codec, Trust};
+use super::{HandlerResult, PARTITION_OPEN_TIMEOUT, QueuedRequest, RequestAction};
+use crate::batch::{self, Codec, Origin};
 use crate::event::BrokerEvent as Event;
-use crate::place::Place;
-use crate::replica::{Entered, Replica};
+use crate::place::PartitionId;
+use crate::replica::{AppendedBatch, Replica};
 use crate::server::Broker;
-use crate::waits::{Fate, Name, Pending};
+use crate::waits::{PendingProduce, WaitOutcome, WaiterKey};
 use crate::wire;
 
 /// The message class of produce responses.
@@ -30,204 +30,205 @@ const PRODUCE: Class = Class("produce");
 /// The first Produce version that supports zstd-compressed batches (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 /// The upper limit on how long a request waits for replicas.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// A produce request whose batches have been appended or rejected.
 pub(crate) struct Produce {
     version: i16,
     correlation: i32,
     acks: i16,
-    until: Mono,
-    pending: Arc<Pending>,
-    topics: Vec<(TopicName, Vec<Part>)>,
+    deadline: Mono,
+    pending: Arc<PendingProduce>,
+    topics: Vec<(TopicName, Vec<PartitionResult>)>,
 }
 
 /// The append result for one partition.
-struct Part {
+struct PartitionResult {
     partition: i32,
-    outcome: Result<Waiting, No>,
+    outcome: Result<WaitingBatch, ProduceError>,
 }
 
 /// The error code for a rejected batch, with a message if there is more detail.
-struct No {
+struct ProduceError {
     code: Kafka,
     text: Option<String>,
 }
 
-impl From<Kafka> for No {
-    fn from(code: Kafka) -> No {
-        No { code, text: None }
+impl From<Kafka> for ProduceError {
+    fn from(code: Kafka) -> ProduceError {
+        ProduceError { code, text: None }
     }
 }
 
 /// An appended batch that is waiting to be acknowledged.
-struct Waiting {
+struct WaitingBatch {
     replica: Arc<Replica>,
-    entered: Entered,
-    pending: Arc<Pending>,
+    appended: AppendedBatch,
+    pending: Arc<PendingProduce>,
     part: usize,
-    name: Option<Name>,
+    waiter_key: Option<WaiterKey>,
 }
 
-impl Drop for Waiting {
+impl Drop for WaitingBatch {
     /// Cancels the waiter if the request is dropped early because its connection broke.
     fn drop(&mut self) {
-        if let (Some(name), None) = (self.name, self.pending.fate(self.part)) {
-            self.replica.gone(name);
+        if let (Some(name), None) = (self.waiter_key, self.pending.outcome(self.part)) {
+            self.replica.cancel_waiter(name);
         }
     }
 }
 
 /// Appends the records of a produce request.
-pub(super) async fn enter(
+pub(super) async fn append_request(
     broker: &Arc<Broker>,
     thread: &Thread,
     (version, correlation): (i16, i32),
     request: ProduceRequest,
-) -> Entry {
+) -> RequestAction {
     let acks = request.acks;
-    let refused = match acks {
+    let request_error = match acks {
         -1..=1 if request.transactional_id.is_none() => None,
         -1..=1 => Some(Kafka::TransactionalIdAuthorizationFailed),
         _ => Some(Kafka::InvalidRequiredAcks),
     };
     // The request's timeout applies only to replication. The local disk gets the records in any
     // case.
-    let span = match acks {
+    let timeout = match acks {
         -1 => Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
-        _ => LONGEST,
+        _ => MAX_WAIT,
     };
-    let until = broker.host.now() + span.min(LONGEST);
+    let deadline = broker.host.now() + timeout.min(MAX_WAIT);
     let parts = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let pending = Pending::new(parts);
+    let pending = PendingProduce::new(parts);
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let whole: usize = data.map(|data| data.records.as_ref().map_or(0, |r| r.len())).sum();
-    let opens = broker.host.now() + OPENING;
+    let total_bytes: usize = data.map(|data| data.records.as_ref().map_or(0, |r| r.len())).sum();
+    let open_deadline = broker.host.now() + PARTITION_OPEN_TIMEOUT;
     let mut number = 0;
     let mut failed = false;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
-        let mut told = Vec::with_capacity(topic.partition_data.len());
+        let mut results = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             let partition = data.index;
-            let outcome = match refused {
+            let outcome = match request_error {
                 Some(code) => Err(code.into()),
                 None => {
-                    let of = (&topic.name, data, whole as u64, opens);
-                    one(broker, thread, of, (version, acks), (&pending, number)).await
+                    let target = (&topic.name, data, total_bytes as u64, open_deadline);
+                    append_partition(broker, thread, target, (version, acks), (&pending, number))
+                        .await
                 }
             };
             if outcome.is_err() {
                 failed = true;
-                pending.settle(number, Fate::Lost);
+                pending.settle(number, WaitOutcome::LeadershipLost);
             }
-            told.push(Part { partition, outcome });
+            results.push(PartitionResult { partition, outcome });
             number += 1;
         }
-        topics.push((topic.name, told));
+        topics.push((topic.name, results));
     }
     match acks {
-        0 if failed => Entry::Close,
-        0 => Entry::Done,
+        0 if failed => RequestAction::Close,
+        0 => RequestAction::Done,
         _ => {
-            let produce = Produce { version, correlation, acks, until, pending, topics };
-            Entry::Turn(Box::new(Turn::Produce(produce)))
+            let produce = Produce { version, correlation, acks, deadline, pending, topics };
+            RequestAction::Queue(Box::new(QueuedRequest::Produce(produce)))
         }
     }
 }
 
 /// Appends one partition's batch and registers its waiter. `total_bytes` is the size of all batches
 /// in the request. Waits until `open_deadline` for a partition that this broker is about to lead.
-async fn one(
+async fn append_partition(
     broker: &Arc<Broker>,
     thread: &Thread,
-    (topic, data, whole, opens): (&TopicName, PartitionProduceData, u64, Mono),
+    (topic, data, total_bytes, open_deadline): (&TopicName, PartitionProduceData, u64, Mono),
     (version, acks): (i16, i16),
-    (pending, part): (&Arc<Pending>, usize),
-) -> Result<Waiting, No> {
-    let replica = super::find_leader(broker, topic, data.index, opens).await?;
+    (pending, part): (&Arc<PendingProduce>, usize),
+) -> Result<WaitingBatch, ProduceError> {
+    let replica = super::find_leader(broker, topic, data.index, open_deadline).await?;
     let sent = data.records.unwrap_or_default();
     let bytes = sent.len() as u64;
     let limits = replica.limits();
-    let check = || batch::batches(sent, Trust::Producer, &limits);
+    let check = || batch::batches(sent, Origin::Producer, &limits);
     let checked = thread.run(Work { kind: "crc32c", bytes }, check).await;
     let batch = match checked {
         Ok(mut batches) => batches.pop().ok_or(Kafka::CorruptMessage)?,
         Err(error) => {
             let code = Kafka::try_from_code(error.code()).unwrap_or(Kafka::CorruptMessage);
-            refuse(broker, &replica.place, code, "bad_batch");
-            return Err(No { code, text: Some(limits.explain(error, bytes)) });
+            emit_rejection(broker, &replica.place, code, "bad_batch");
+            return Err(ProduceError { code, text: Some(limits.explain(error, bytes)) });
         }
     };
     if version < ZSTD_SINCE && batch.codec() == Some(Codec::Zstd) {
-        refuse(broker, &replica.place, Kafka::UnsupportedCompressionType, "early_zstd");
+        emit_rejection(broker, &replica.place, Kafka::UnsupportedCompressionType, "early_zstd");
         return Err(Kafka::UnsupportedCompressionType.into());
     }
     let records = u64::try_from(batch.header().count).unwrap_or(0);
-    let entered = replica.append(thread, acks, batch.kept(bytes, whole)).await;
-    let entered = match entered {
-        Ok(entered) => entered,
+    let appended = replica.append(thread, acks, batch.into_retained(bytes, total_bytes)).await;
+    let appended = match appended {
+        Ok(appended) => appended,
         Err((code, why)) => {
-            refuse(broker, &replica.place, code, why);
+            emit_rejection(broker, &replica.place, code, why);
             return Err(code.into());
         }
     };
-    if !entered.repeated {
+    if !appended.duplicate {
         broker.indexer.add(&replica.place.topic, records, bytes);
     }
-    broker.hot.request(thread, &replica.place, entered.first, bytes).await;
-    let name = match acks {
+    broker.hot.request(thread, &replica.place, appended.first, bytes).await;
+    let waiter_key = match acks {
         0 => {
-            pending.settle(part, Fate::Done);
+            pending.settle(part, WaitOutcome::Done);
             None
         }
-        _ => replica.wait(thread, entered, acks, (pending, part)).await,
+        _ => replica.register_waiter(thread, appended, acks, (pending, part)).await,
     };
-    Ok(Waiting { replica, entered, pending: pending.clone(), part, name })
+    Ok(WaitingBatch { replica, appended, pending: pending.clone(), part, waiter_key })
 }
 
-fn refuse(broker: &Broker, place: &Place, code: Kafka, why: &'static str) {
+fn emit_rejection(broker: &Broker, place: &PartitionId, code: Kafka, why: &'static str) {
     broker.host.emit(Event::Refused { place: place.clone(), code: code.code(), why });
 }
 
 impl Produce {
     /// Waits until every partition is settled or the request times out, and builds the response.
-    pub(super) async fn answer(mut self, broker: &Broker, thread: &Thread) -> Answer {
+    pub(super) async fn respond(mut self, broker: &Broker, thread: &Thread) -> HandlerResult {
         let clock = broker.host.clock();
         if !self.pending.is_settled() {
-            let left = self.until.since(clock.now());
+            let left = self.deadline.since(clock.now());
             let _ = clock.within(left, self.pending.settled()).await;
         }
         let mut responses = Vec::with_capacity(self.topics.len());
         for (name, parts) in std::mem::take(&mut self.topics) {
-            let mut told = Vec::with_capacity(parts.len());
+            let mut results = Vec::with_capacity(parts.len());
             for part in parts {
-                told.push(self.tell(broker, thread, (&name, part)).await);
+                results.push(self.partition_response(broker, thread, (&name, part)).await);
             }
             let topic = TopicProduceResponse::default().with_name(name);
-            responses.push(topic.with_partition_responses(told));
+            responses.push(topic.with_partition_responses(results));
         }
         let response = ProduceResponse::default().with_responses(responses);
         let frame = wire::response(self.version, self.correlation, &response)?;
         Ok(Some((PRODUCE, frame)))
     }
 
-    async fn tell(
+    async fn partition_response(
         &self,
         broker: &Broker,
         thread: &Thread,
-        (topic, part): (&TopicName, Part),
+        (topic, part): (&TopicName, PartitionResult),
     ) -> PartitionProduceResponse {
         let out = PartitionProduceResponse::default()
             .with_index(part.partition)
             .with_log_append_time_ms(-1);
         let outcome = match part.outcome {
-            Ok(waiting) => self.decide(broker, thread, waiting).await.map_err(No::from),
-            Err(no) => Err(no),
+            Ok(waiting) => self.complete(broker, thread, waiting).await.map_err(ProduceError::from),
+            Err(error) => Err(error),
         };
         match outcome {
             Ok((first, start)) => out.with_base_offset(first).with_log_start_offset(start),
-            Err(No { code, text }) => {
+            Err(ProduceError { code, text }) => {
                 // Before version 8, the response has no error message.
                 let text = text.filter(|_| self.version >= 8).map(StrBytes::from_string);
                 // An unknown producer resets its state if the log start offset shows that its
@@ -249,38 +250,39 @@ impl Produce {
 
     /// Acknowledges or rejects a batch. On success, returns its base offset and the log start
     /// offset.
-    async fn decide(
+    async fn complete(
         &self,
         broker: &Broker,
         thread: &Thread,
-        mut waiting: Waiting,
+        mut waiting: WaitingBatch,
     ) -> Result<(i64, i64), Kafka> {
-        let name = waiting.name.take();
-        let Waiting { replica, entered, part, .. } = &waiting;
-        let acknowledged = match self.pending.fate(*part) {
-            Some(Fate::Done) => {
-                let end = replica.see(|partition| partition.watermark());
-                match broker.watermarks.note(thread, &replica.place, end).await {
-                    Ok(()) => replica.acknowledge(*entered, self.acks),
+        let waiter_key = waiting.waiter_key.take();
+        let WaitingBatch { replica, appended, part, .. } = &waiting;
+        let acknowledged = match self.pending.outcome(*part) {
+            Some(WaitOutcome::Done) => {
+                let end = replica.with_partition(|partition| partition.watermark());
+                match broker.watermarks.update(thread, &replica.place, end).await {
+                    Ok(()) => replica.acknowledge(*appended, self.acks),
                     Err(_) => Err((Kafka::KafkaStorageError, "watermark_not_noted")),
                 }
             }
-            Some(Fate::Lost) => {
-                let deleted = replica.see(|partition| partition.admits(-1)).err();
+            Some(WaitOutcome::LeadershipLost) => {
+                let deleted =
+                    replica.with_partition(|partition| partition.check_leader_epoch(-1)).err();
                 let deleted = deleted.filter(|code| *code == Kafka::UnknownTopicOrPartition);
                 Err((deleted.unwrap_or(Kafka::NotLeaderOrFollower), "leads_no_more"))
             }
             None => {
-                if let Some(name) = name {
-                    replica.expired(name);
+                if let Some(waiter_key) = waiter_key {
+                    replica.expire_waiter(waiter_key);
                 }
                 Err((Kafka::RequestTimedOut, "timed_out"))
             }
         };
         if let Err((code, why)) = acknowledged {
-            refuse(broker, &replica.place, code, why);
+            emit_rejection(broker, &replica.place, code, why);
             return Err(code);
         }
-        Ok((entered.first, replica.log.start()))
+        Ok((appended.first, replica.log.start()))
     }
 }

@@ -14,15 +14,15 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use super::{OPENING, find_leader};
+use super::{PARTITION_OPEN_TIMEOUT, find_leader};
 use crate::replica::Replica;
 use crate::server::Broker;
 
 /// The special offset that means the high watermark.
-const VISIBLE: i64 = -1;
+const HIGH_WATERMARK: i64 = -1;
 
 /// A replica and its new log start offset, which its followers may not have applied yet.
-type Begun = Result<(Arc<Replica>, i64), Kafka>;
+type LocalDeletion = Result<(Arc<Replica>, i64), Kafka>;
 
 /// Handles DeleteRecords.
 pub(super) async fn delete(
@@ -30,50 +30,56 @@ pub(super) async fn delete(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let now = broker.host.now();
-    let until = now + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let deadline = now + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     // Delete from all partitions before waiting, so that followers learn of all deletions together.
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in topic.partitions {
-            let index = asked.partition_index;
-            let opens = now + OPENING;
-            let begun = match find_leader(broker, &topic.name, index, opens).await {
-                Ok(replica) => begin(replica, asked.offset).await,
+        for query in topic.partitions {
+            let index = query.partition_index;
+            let open_deadline = now + PARTITION_OPEN_TIMEOUT;
+            let deletion = match find_leader(broker, &topic.name, index, open_deadline).await {
+                Ok(replica) => delete_locally(replica, query.offset).await,
                 Err(code) => Err(code),
             };
-            partitions.push((index, begun));
+            partitions.push((index, deletion));
         }
         topics.push((topic.name, partitions));
     }
-    let mut told = Vec::with_capacity(topics.len());
+    let mut responses = Vec::with_capacity(topics.len());
     for (name, partitions) in topics {
         let mut results = Vec::with_capacity(partitions.len());
-        for (index, begun) in partitions {
-            results.push(outcome(begun, until).await.with_partition_index(index));
+        for (index, deletion) in partitions {
+            results.push(wait_for_followers(deletion, deadline).await.with_partition_index(index));
         }
-        told.push(DeleteRecordsTopicResult::default().with_name(name).with_partitions(results));
+        responses
+            .push(DeleteRecordsTopicResult::default().with_name(name).with_partitions(results));
     }
-    DeleteRecordsResponse::default().with_topics(told)
+    DeleteRecordsResponse::default().with_topics(responses)
 }
 
 /// Deletes the local records before `offset`.
-async fn begin(replica: Arc<Replica>, offset: i64) -> Begun {
-    let visible = replica.see(|partition| partition.visible())?;
-    let start = if offset == VISIBLE { visible } else { offset };
+async fn delete_locally(replica: Arc<Replica>, offset: i64) -> LocalDeletion {
+    let visible = replica.with_partition(|partition| partition.visible_end())?;
+    let start = if offset == HIGH_WATERMARK { visible } else { offset };
     if !(0..=visible).contains(&start) {
         return Err(Kafka::OffsetOutOfRange);
     }
-    match replica.log.begin_at(start).await {
+    match replica.log.advance_start(start).await {
         Ok(()) => Ok((replica, start)),
         Err(_) => Err(Kafka::KafkaStorageError),
     }
 }
 
 /// Waits for the followers to apply the deletion, and returns the partition's result.
-async fn outcome(begun: Begun, until: Mono) -> DeleteRecordsPartitionResult {
-    let low = match begun {
-        Ok((replica, start)) => replica.low_watermark(start, until).await.map(|low| (low, start)),
+async fn wait_for_followers(
+    deletion: LocalDeletion,
+    deadline: Mono,
+) -> DeleteRecordsPartitionResult {
+    let low = match deletion {
+        Ok((replica, start)) => {
+            replica.wait_for_low_watermark(start, deadline).await.map(|low| (low, start))
+        }
         Err(code) => Err(code),
     };
     let out = DeleteRecordsPartitionResult::default();

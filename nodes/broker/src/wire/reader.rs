@@ -15,31 +15,35 @@ use crate::api::schema::{Group, Kind, Schema};
 
 /// The limit per message on elements that grow when decoded: structs, strings and unknown tagged
 /// fields. Each takes at most about 200 bytes.
-pub(crate) const MOST_ELEMENTS: usize = 32_768;
+pub(crate) const MAX_ELEMENTS: usize = 32_768;
 /// The maximum length of a string, in bytes.
-const LONGEST_TEXT: usize = i16::MAX as usize;
+const MAX_STRING_LEN: usize = i16::MAX as usize;
 
 /// The reason that a message failed validation.
-pub(crate) type Why = &'static str;
+pub(crate) type ParseError = &'static str;
 
-const CUT: Why = "message is truncated";
-const NO_TEXT: Why = "string is not valid UTF-8";
+const TRUNCATED: ParseError = "message is truncated";
+const INVALID_UTF8: ParseError = "string is not valid UTF-8";
 
 /// A cursor over a message that is stored in one or more slices.
 #[derive(Clone)]
 pub(crate) struct Reader<'a> {
-    here: &'a [u8],
+    current: &'a [u8],
     /// The remaining slices, in reverse order.
-    behind: Vec<&'a [u8]>,
+    later_slices: Vec<&'a [u8]>,
     left: usize,
     version: i16,
     flexible: bool,
-    elements: usize,
+    element_budget: usize,
 }
 
 /// Validates a message against `schema` at `version`, and returns the number of trailing bytes.
-pub(super) fn walk(mut reader: Reader<'_>, schema: &Schema, version: i16) -> Result<usize, Why> {
-    reader.become_version(version, version >= schema.flexible);
+pub(super) fn validate(
+    mut reader: Reader<'_>,
+    schema: &Schema,
+    version: i16,
+) -> Result<usize, ParseError> {
+    reader.set_version(version, version >= schema.flexible);
     reader.group(schema.body)?;
     Ok(reader.left)
 }
@@ -47,15 +51,22 @@ pub(super) fn walk(mut reader: Reader<'_>, schema: &Schema, version: i16) -> Res
 impl<'a> Reader<'a> {
     /// Creates a reader over the concatenated slices, initially in non-flexible mode.
     pub(super) fn new(parts: impl Iterator<Item = &'a Bytes>) -> Reader<'a> {
-        let mut behind: Vec<&[u8]> = parts.map(|part| &part[..]).collect();
-        behind.reverse();
-        let left = behind.iter().map(|part| part.len()).sum();
-        let here = behind.pop().unwrap_or_default();
-        Reader { here, behind, left, version: 0, flexible: false, elements: MOST_ELEMENTS }
+        let mut later_slices: Vec<&[u8]> = parts.map(|part| &part[..]).collect();
+        later_slices.reverse();
+        let left = later_slices.iter().map(|part| part.len()).sum();
+        let current = later_slices.pop().unwrap_or_default();
+        Reader {
+            current,
+            later_slices,
+            left,
+            version: 0,
+            flexible: false,
+            element_budget: MAX_ELEMENTS,
+        }
     }
 
     /// Sets the version and encoding for the rest of the message.
-    pub(super) fn become_version(&mut self, version: i16, flexible: bool) {
+    pub(super) fn set_version(&mut self, version: i16, flexible: bool) {
         (self.version, self.flexible) = (version, flexible);
     }
 
@@ -70,20 +81,20 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips `n` bytes.
-    pub(super) fn skip(&mut self, n: usize) -> Result<(), Why> {
-        self.left = self.left.checked_sub(n).ok_or(CUT)?;
+    pub(super) fn skip(&mut self, n: usize) -> Result<(), ParseError> {
+        self.left = self.left.checked_sub(n).ok_or(TRUNCATED)?;
         let mut missing = n;
-        while missing > self.here.len() {
-            missing -= self.here.len();
-            self.here = self.behind.pop().ok_or(CUT)?;
+        while missing > self.current.len() {
+            missing -= self.current.len();
+            self.current = self.later_slices.pop().ok_or(TRUNCATED)?;
         }
-        self.here = &self.here[missing..];
+        self.current = &self.current[missing..];
         Ok(())
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Why> {
-        if let Some((taken, rest)) = self.here.split_first_chunk::<N>() {
-            (self.here, self.left) = (rest, self.left - N);
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
+        if let Some((taken, rest)) = self.current.split_first_chunk::<N>() {
+            (self.current, self.left) = (rest, self.left - N);
             return Ok(*taken);
         }
         let mut out = [0; N];
@@ -92,35 +103,35 @@ impl<'a> Reader<'a> {
     }
 
     /// Fills `out` with the next bytes, which may span slices.
-    fn copy(&mut self, out: &mut [u8]) -> Result<(), Why> {
-        self.left = self.left.checked_sub(out.len()).ok_or(CUT)?;
+    fn copy(&mut self, out: &mut [u8]) -> Result<(), ParseError> {
+        self.left = self.left.checked_sub(out.len()).ok_or(TRUNCATED)?;
         let mut out = out;
         while !out.is_empty() {
-            if self.here.is_empty() {
-                self.here = self.behind.pop().ok_or(CUT)?;
+            if self.current.is_empty() {
+                self.current = self.later_slices.pop().ok_or(TRUNCATED)?;
             }
-            let n = out.len().min(self.here.len());
+            let n = out.len().min(self.current.len());
             let (now, rest) = out.split_at_mut(n);
-            now.copy_from_slice(&self.here[..n]);
-            (self.here, out) = (&self.here[n..], rest);
+            now.copy_from_slice(&self.current[..n]);
+            (self.current, out) = (&self.current[n..], rest);
         }
         Ok(())
     }
 
-    pub(super) fn i16(&mut self) -> Result<i16, Why> {
+    pub(super) fn i16(&mut self) -> Result<i16, ParseError> {
         self.array().map(i16::from_be_bytes)
     }
 
-    pub(super) fn i32(&mut self) -> Result<i32, Why> {
+    pub(super) fn i32(&mut self) -> Result<i32, ParseError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    pub(super) fn i64(&mut self) -> Result<i64, Why> {
+    pub(super) fn i64(&mut self) -> Result<i64, ParseError> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// Reads an unsigned 32-bit varint of at most five bytes.
-    fn varint(&mut self) -> Result<usize, Why> {
+    fn varint(&mut self) -> Result<usize, ParseError> {
         let mut value = 0u64;
         for i in 0..5 {
             let [byte] = self.array::<1>()?;
@@ -134,7 +145,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length prefix. `None` means null.
-    pub(super) fn length(&mut self, wide: bool) -> Result<Option<usize>, Why> {
+    pub(super) fn length(&mut self, wide: bool) -> Result<Option<usize>, ParseError> {
         if self.flexible {
             return Ok(self.varint()?.checked_sub(1));
         }
@@ -146,27 +157,27 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a nullable string.
-    pub(super) fn text(&mut self) -> Result<Option<Cow<'a, str>>, Why> {
+    pub(super) fn text(&mut self) -> Result<Option<Cow<'a, str>>, ParseError> {
         let Some(length) = self.length(false)? else {
             return Ok(None);
         };
-        if length > LONGEST_TEXT {
+        if length > MAX_STRING_LEN {
             return Err("a string is too long");
         }
         if length > self.left {
-            return Err(CUT);
+            return Err(TRUNCATED);
         }
-        if let Some((taken, rest)) = self.here.split_at_checked(length) {
-            (self.here, self.left) = (rest, self.left - length);
-            let text = std::str::from_utf8(taken).map_err(|_| NO_TEXT)?;
+        if let Some((taken, rest)) = self.current.split_at_checked(length) {
+            (self.current, self.left) = (rest, self.left - length);
+            let text = std::str::from_utf8(taken).map_err(|_| INVALID_UTF8)?;
             return Ok(Some(Cow::Borrowed(text)));
         }
         let mut out = vec![0; length];
         self.copy(&mut out)?;
-        String::from_utf8(out).map(|text| Some(Cow::Owned(text))).map_err(|_| NO_TEXT)
+        String::from_utf8(out).map(|text| Some(Cow::Owned(text))).map_err(|_| INVALID_UTF8)
     }
 
-    pub(super) fn kind(&mut self, kind: &Kind) -> Result<(), Why> {
+    pub(super) fn validate_field(&mut self, kind: &Kind) -> Result<(), ParseError> {
         match kind {
             Kind::Fixed(n) => self.skip(*n),
             Kind::Text(optional) => match self.text()? {
@@ -186,34 +197,34 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn list(&mut self, of: &Kind, count: usize) -> Result<(), Why> {
-        if count > self.left / self.least(of).max(1) {
+    fn list(&mut self, of: &Kind, count: usize) -> Result<(), ParseError> {
+        if count > self.left / self.min_size(of).max(1) {
             return Err("array length exceeds the remaining bytes");
         }
         if let Kind::Fixed(n) = of {
             return self.skip(count * n);
         }
-        self.elements =
-            self.elements.checked_sub(count).ok_or("a message has too many elements")?;
+        self.element_budget =
+            self.element_budget.checked_sub(count).ok_or("a message has too many elements")?;
         for _ in 0..count {
-            self.kind(of)?;
+            self.validate_field(of)?;
         }
         Ok(())
     }
 
-    fn group(&mut self, group: &Group) -> Result<(), Why> {
-        group.kinds(self.version).try_for_each(|kind| self.kind(kind))?;
+    fn group(&mut self, group: &Group) -> Result<(), ParseError> {
+        group.kinds(self.version).try_for_each(|kind| self.validate_field(kind))?;
         self.tags(|reader, tag| match group.tagged.iter().find(|t| t.0 as usize == tag) {
             None => Ok(false),
             Some(known) if known.2 > reader.version => {
                 Err("tagged field is not valid in this version")
             }
-            Some(known) => reader.kind(&known.1).map(|()| true),
+            Some(known) => reader.validate_field(&known.1).map(|()| true),
         })
     }
 
     /// Skips the tagged fields of a header. None of them is known.
-    pub(super) fn header_tags(&mut self) -> Result<(), Why> {
+    pub(super) fn header_tags(&mut self) -> Result<(), ParseError> {
         self.flexible = true;
         self.tags(|_, _| Ok(false))
     }
@@ -223,8 +234,8 @@ impl<'a> Reader<'a> {
     /// and returns `false`.
     pub(super) fn tags(
         &mut self,
-        mut read: impl FnMut(&mut Self, usize) -> Result<bool, Why>,
-    ) -> Result<(), Why> {
+        mut read: impl FnMut(&mut Self, usize) -> Result<bool, ParseError>,
+    ) -> Result<(), ParseError> {
         if !self.flexible {
             return Ok(());
         }
@@ -233,20 +244,20 @@ impl<'a> Reader<'a> {
         if count > self.left / 2 {
             return Err("tagged field count exceeds the remaining bytes");
         }
-        self.elements =
-            self.elements.checked_sub(count).ok_or("a message has too many elements")?;
-        let mut before = None;
+        self.element_budget =
+            self.element_budget.checked_sub(count).ok_or("a message has too many elements")?;
+        let mut previous = None;
         for _ in 0..count {
             let tag = self.varint()?;
-            if before.is_some_and(|before| tag <= before) {
+            if previous.is_some_and(|previous| tag <= previous) {
                 return Err("tagged fields are not in ascending order");
             }
-            before = Some(tag);
+            previous = Some(tag);
             let length = self.varint()?;
-            let behind = self.left.checked_sub(length).ok_or(CUT)?;
+            let left_after = self.left.checked_sub(length).ok_or(TRUNCATED)?;
             if !read(self, tag)? {
                 self.skip(length)?;
-            } else if self.left != behind {
+            } else if self.left != left_after {
                 return Err("tagged field does not match its declared length");
             }
         }
@@ -254,7 +265,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the minimum encoded size of `kind`, in bytes.
-    fn least(&self, kind: &Kind) -> usize {
+    fn min_size(&self, kind: &Kind) -> usize {
         match kind {
             Kind::Fixed(n) => *n,
             Kind::Text(_) if self.flexible => 1,
@@ -262,7 +273,7 @@ impl<'a> Reader<'a> {
             Kind::Blob | Kind::List(..) if self.flexible => 1,
             Kind::Blob | Kind::List(..) => 4,
             Kind::Group(group) => {
-                let fields = group.kinds(self.version).map(|kind| self.least(kind));
+                let fields = group.kinds(self.version).map(|kind| self.min_size(kind));
                 usize::from(self.flexible) + fields.sum::<usize>()
             }
         }

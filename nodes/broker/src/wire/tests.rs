@@ -15,7 +15,7 @@ mod hostile;
 mod samples;
 
 const LIMITS: Limits =
-    Limits { batch: 1 << 20, unpacked: 1 << 20, at_once: 1 << 20, request: 1 << 20 };
+    Limits { batch: 1 << 20, decompressed: 1 << 20, buffered: 1 << 20, request: 1 << 20 };
 
 /// Decodes a message and asserts that no bytes remain.
 fn read<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
@@ -26,7 +26,7 @@ fn read<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
 }
 
 /// Checks that a request and its response round-trip in every served version.
-fn crosses<R>()
+fn assert_round_trips<R>()
 where
     R: KafkaRequest + Debug,
     R::Response: PartialEq + Debug,
@@ -34,8 +34,8 @@ where
     let api = find(R::KEY).unwrap();
     for version in api.served.0..=api.served.1 {
         let plain = samples::body(api.request, version);
-        let asked: R = read(&plain, version);
-        let frame = ask(version, 77, "somebody", &asked).unwrap().to_bytes();
+        let sent: R = read(&plain, version);
+        let frame = encode_request(version, 77, "somebody", &sent).unwrap().to_bytes();
         let got = request(frame.clone(), &LIMITS).unwrap();
         assert_eq!((got.api, got.version, got.correlation), (api.key, version, 77));
         assert_eq!(encoded(&got.body, version), plain, "{:?} {version}", api.key);
@@ -48,14 +48,19 @@ where
         assert_eq!(encoded(&got.body, version), plain, "{:?} {version}", api.key);
 
         let plain = samples::body(api.response, version);
-        let told: R::Response = read(&plain, version);
-        let frame = response(version, 78, &told).unwrap();
+        let reply: R::Response = read(&plain, version);
+        let frame = response(version, 78, &reply).unwrap();
         assert_eq!(correlation(&frame), Some(78));
         let frame = frame.to_bytes();
         assert!(frame.ends_with(&plain), "{:?} {version}", api.key);
-        assert_eq!(answer::<R>(version, frame.clone()).unwrap(), told, "{:?} {version}", api.key);
+        assert_eq!(
+            decode_response::<R>(version, frame.clone()).unwrap(),
+            reply,
+            "{:?} {version}",
+            api.key
+        );
         for cut in 0..frame.len() {
-            assert!(answer::<R>(version, frame.slice(..cut)).is_err());
+            assert!(decode_response::<R>(version, frame.slice(..cut)).is_err());
         }
     }
 }
@@ -71,12 +76,12 @@ macro_rules! for_all_messages {
 
         /// The versions that `kafka-protocol` supports.
         fn known(key: ApiKey) -> VersionRange {
-            match key { $(ApiKey::$key => $body::VERSIONS,)+ other => panic!("{other:?}") }
+            match key { $(ApiKey::$key => $body::VERSIONS_PER_PAGE,)+ other => panic!("{other:?}") }
         }
 
         #[test]
         fn every_message_round_trips_in_every_version() {
-            $(crosses::<$body>();)+
+            $(assert_round_trips::<$body>();)+
         }
     };
 }
@@ -88,8 +93,8 @@ fn zero_copy_codecs_match_kafka_protocol() {
     for version in 3..=9 {
         let partitions = vec![(0, batches[0].clone()), (5, batches[1].clone())];
         let topics = vec![ProducedTopic { name: "t".into(), partitions }];
-        let asked = Produced { acks: -1, timeout_ms: 1500, topics };
-        let frame = ask(version, 1, "c", &asked).unwrap();
+        let sent = ZeroCopyProduce { acks: -1, timeout_ms: 1500, topics };
+        let frame = encode_request(version, 1, "c", &sent).unwrap();
         // The frame shares the producer's slices.
         assert!(frame.parts().any(|p| p.as_ptr() == batches[0].as_ptr()));
         let got = request(frame, &LIMITS).unwrap();
@@ -116,15 +121,15 @@ fn zero_copy_codecs_match_kafka_protocol() {
         let none = FetchedPartition { start: -1, ..FetchedPartition::default() };
         let empty = FetchedPartition { partition: 4, error: 1, ..none };
         let topic = FetchedTopic { name: "topic".into(), partitions: vec![full, empty] };
-        let told = Fetched { error: 0, topics: vec![topic] };
-        assert_eq!(told.records(), 20);
-        let frame = told.response(version, 9).unwrap();
+        let reply = FetchResult { error: 0, topics: vec![topic] };
+        assert_eq!(reply.record_bytes(), 20);
+        let frame = reply.response(version, 9).unwrap();
         assert!(frame.parts().any(|p| p.as_ptr() == batches[1].as_ptr()));
-        let got = answer::<Fetching>(version, frame.clone()).unwrap();
-        assert_eq!(got, told);
+        let got = decode_response::<ZeroCopyFetch>(version, frame.clone()).unwrap();
+        assert_eq!(got, reply);
         let shared = &got.topics[0].partitions[0].records;
         assert!(shared.parts().map(|p| p.as_ptr()).eq(batches.iter().map(|b| b.as_ptr())));
-        let got = answer::<FetchRequest>(version, frame).unwrap();
+        let got = decode_response::<FetchRequest>(version, frame).unwrap();
         let got = &got.responses[0];
         assert_eq!(got.topic.as_str(), "topic");
         let part = &got.partitions[0];
@@ -146,9 +151,9 @@ fn advertised_and_served_versions_are_consistent() {
         let (first, last) = api.served;
         let known = known(api.key);
         assert!(known.min <= first && last <= known.max, "{:?}", api.key);
-        let Some((told_first, told_last)) = api.advertised else { continue };
-        assert_eq!(told_last, last, "{:?}", api.key);
-        assert!(told_first <= first);
+        let Some((advertised_first, advertised_last)) = api.advertised else { continue };
+        assert_eq!(advertised_last, last, "{:?}", api.key);
+        assert!(advertised_first <= first);
         // The first flexible request and response versions match `kafka-protocol`.
         for version in first..=last {
             let flexible = api.key.request_header_version(version) > 1;
@@ -172,9 +177,11 @@ fn raw(key: i16, version: i16, body: &[u8]) -> Bytes {
     out.freeze()
 }
 
-fn refused(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
+fn rejection(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
     match request(raw(key, version, body), &LIMITS) {
-        Err(Malformed::Unserved(asked)) => refusal(&asked).map(|told| told.to_bytes()),
+        Err(Malformed::UnsupportedVersion(sent)) => {
+            unsupported_version_response(&sent).map(|reply| reply.to_bytes())
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -182,12 +189,12 @@ fn refused(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
 #[test]
 fn too_new_api_versions_request_gets_version_0_response() {
     for version in [4, 5, 99] {
-        let mut told = refused(18, version, b"\x01\x02\x03whatever").unwrap();
-        assert_eq!(told.split_to(4)[..], 41i32.to_be_bytes());
-        let told = ApiVersionsResponse::decode(&mut told, 0).unwrap();
-        assert_eq!(told.error_code, 35);
+        let mut reply = rejection(18, version, b"\x01\x02\x03whatever").unwrap();
+        assert_eq!(reply.split_to(4)[..], 41i32.to_be_bytes());
+        let reply = ApiVersionsResponse::decode(&mut reply, 0).unwrap();
+        assert_eq!(reply.error_code, 35);
         assert!(
-            told.api_keys.contains(
+            reply.api_keys.contains(
                 &api_versions_response::ApiVersion::default()
                     .with_api_key(0)
                     .with_min_version(0)
@@ -196,12 +203,12 @@ fn too_new_api_versions_request_gets_version_0_response() {
         );
         // The versions that librdkafka requires before it uses idempotence, LZ4 or zstd.
         for (key, min, max) in [(0, 2, 7), (1, 2, 10), (10, 0, 0), (22, 0, 0), (2, 1, 1)] {
-            let api = told.api_keys.iter().find(|api| api.api_key == key).unwrap();
+            let api = reply.api_keys.iter().find(|api| api.api_key == key).unwrap();
             assert!(api.min_version <= min && max <= api.max_version, "{key}");
         }
-        let own = |key: i16| [56, 62, 63, 67].contains(&key);
+        let is_internal = |key: i16| [56, 62, 63, 67].contains(&key);
         assert!(
-            !told.api_keys.iter().any(|api| own(api.api_key)),
+            !reply.api_keys.iter().any(|api| is_internal(api.api_key)),
             "inter-broker APIs are not advertised"
         );
     }
@@ -220,7 +227,7 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
         let throttle: &[u8] = if version >= 1 { &[0; 4] } else { &[] };
         let first = &[0, 0, 0, 0][..];
         let second = &[0, 0, 0, 7][..];
-        let told = [
+        let reply = [
             &41i32.to_be_bytes()[..],
             topic,
             first,
@@ -234,39 +241,40 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
             throttle,
         ]
         .concat();
-        assert_eq!(refused(0, version, &body).unwrap(), told, "{version}");
-        let silent = [&b"\0\0\0\0\x05\xdc"[..], topic, records].concat();
-        assert_eq!(refused(0, version, &silent), None);
+        assert_eq!(rejection(0, version, &body).unwrap(), reply, "{version}");
+        let acks_zero = [&b"\0\0\0\0\x05\xdc"[..], topic, records].concat();
+        assert_eq!(rejection(0, version, &acks_zero), None);
         for cut in 0..body.len() {
-            assert_eq!(refused(0, version, &body[..cut]), None);
+            assert_eq!(rejection(0, version, &body[..cut]), None);
         }
     }
     for version in 0..=3i16 {
-        let most: &[u8] = if version >= 3 { &[1; 4] } else { &[] };
+        let max_bytes: &[u8] = if version >= 3 { &[1; 4] } else { &[] };
         let first = [[0; 4], [9; 4], [9; 4], [9; 4]].concat();
         let second = b"\0\0\0\x07abcdabcdabcd";
-        let body = [&[0; 12][..], most, topic, &first, second].concat();
+        let body = [&[0; 12][..], max_bytes, topic, &first, second].concat();
         let throttle: &[u8] = if version >= 1 { &[0; 4] } else { &[] };
         let rest = [&code[..], &unknown, &[0; 4]].concat();
-        let told =
+        let reply =
             [&41i32.to_be_bytes()[..], throttle, topic, &[0; 4], &rest, b"\0\0\0\x07", &rest]
                 .concat();
-        assert_eq!(refused(1, version, &body).unwrap(), told, "{version}");
+        assert_eq!(rejection(1, version, &body).unwrap(), reply, "{version}");
     }
     for version in 0..=1i16 {
-        let dry: &[u8] = if version >= 1 { &[0] } else { &[] };
+        let validate_only: &[u8] = if version >= 1 { &[0] } else { &[] };
         let assigned = b"\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\x01\0\0\0\x02";
         let configs = b"\0\0\0\x01\0\x01k\xff\xff";
         let body =
-            [&b"\0\0\0\x01\0\x02ab\0\0\0\x03\0\x01"[..], assigned, configs, &[0; 4], dry].concat();
+            [&b"\0\0\0\x01\0\x02ab\0\0\0\x03\0\x01"[..], assigned, configs, &[0; 4], validate_only]
+                .concat();
         let why: &[u8] = if version >= 1 { &[0xff; 2] } else { &[] };
-        let told = [&41i32.to_be_bytes()[..], b"\0\0\0\x01\0\x02ab", &code, why].concat();
-        assert_eq!(refused(19, version, &body).unwrap(), told, "{version}");
+        let reply = [&41i32.to_be_bytes()[..], b"\0\0\0\x01\0\x02ab", &code, why].concat();
+        assert_eq!(rejection(19, version, &body).unwrap(), reply, "{version}");
     }
     // Versions that are not advertised get no response.
-    assert_eq!(refused(0, 10, b""), None);
-    assert_eq!(refused(3, 12, b""), None);
-    assert_eq!(refused(56, 1, b""), None);
+    assert_eq!(rejection(0, 10, b""), None);
+    assert_eq!(rejection(3, 12, b""), None);
+    assert_eq!(rejection(56, 1, b""), None);
 }
 
 /// librdkafka 2.16 sends this Metadata request for all topics. It encodes the null array in four
@@ -274,5 +282,5 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
 #[test]
 fn trailing_bytes_after_request_are_ignored() {
     let request = request(raw(3, 9, &[0, 0, 0, 0, 0, 1, 0, 0, 0]), &LIMITS).unwrap();
-    assert!(matches!(request.body, RequestKind::Metadata(asked) if asked.topics.is_none()));
+    assert!(matches!(request.body, RequestKind::Metadata(sent) if sent.topics.is_none()));
 }

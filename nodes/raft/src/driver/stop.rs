@@ -14,24 +14,24 @@ use std::io;
 use host::{Mono, Task};
 
 use super::{Driver, Input};
-use crate::answer::Answer;
+use crate::responder::Responder;
 
 impl Driver {
     /// Starts a graceful shutdown, unless one is in progress.
     pub(super) fn begin_stop(&mut self, now: Mono) {
-        if self.stop_by.is_some() {
+        if self.shutdown_deadline.is_some() {
             return;
         }
-        self.stop_by = Some(now + self.config.election_timeout.max);
-        self.hand_all_over();
+        self.shutdown_deadline = Some(now + self.config.election_timeout.max);
+        self.transfer_all_groups();
     }
 
     /// Transfers each group that this node leads to the reachable voter with the highest match
     /// index.
-    fn hand_all_over(&mut self) {
-        for at in 0..self.groups.len() {
-            let group = &mut self.groups[at];
-            if !group.is_leader() || group.hands_over() {
+    fn transfer_all_groups(&mut self) {
+        for idx in 0..self.groups.len() {
+            let group = &mut self.groups[idx];
+            if !group.is_leader() || group.is_transferring() {
                 continue;
             }
             let reachable = self.peers.iter().filter(|p| p.link.is_up());
@@ -40,23 +40,23 @@ impl Driver {
             // Ties go to the first peer, as elsewhere.
             let best = voters.map(|p| p.id).rev().max_by_key(|id| matched(*id));
             if let Some(to) = best {
-                group.hand_over(&self.host, to, Answer::new(|_| {}));
-                self.touch(at);
+                group.transfer_leadership(&self.host, to, Responder::new(|_| {}));
+                self.mark_dirty(idx);
             }
         }
     }
 
     /// Returns whether a graceful shutdown has finished draining or has reached its deadline.
     pub(super) fn is_drained(&self) -> bool {
-        let Some(stop_by) = self.stop_by else { return false };
-        let waits = |g: &super::Group| g.hands_over() || g.has_waiters();
-        self.now >= stop_by || !self.groups.iter().any(waits)
+        let Some(deadline) = self.shutdown_deadline else { return false };
+        let is_busy = |g: &super::Group| g.is_transferring() || g.has_waiters();
+        self.now >= deadline || !self.groups.iter().any(is_busy)
     }
 
     /// Stops all tasks of the loop. The WAL is made durable before callers are notified.
-    pub(super) async fn end(mut self, mut outcome: io::Result<()>) {
-        for at in 0..self.groups.len() {
-            self.write_commit(at);
+    pub(super) async fn shut_down(mut self, mut outcome: io::Result<()>) {
+        for idx in 0..self.groups.len() {
+            self.write_commit(idx);
         }
         self.wal.push_all(&mut self.layout.jobs);
         self.wal.close();
@@ -67,8 +67,8 @@ impl Driver {
             outcome = self.finish_applying().await;
         }
         self.apply.abandon();
-        self.take.abandon();
-        self.accept.end();
+        self.snapshot_jobs.abandon();
+        self.accept.close_all();
         self.tasks.drain(..).chain(self.applier.take()).for_each(Task::cancel);
         self.inbox.abandon();
         let shared = self.shared.clone();
@@ -88,14 +88,14 @@ impl Driver {
                 _ => {}
             }
         }
-        self.turn();
+        self.process_groups();
         self.apply.close();
         if let Some(applier) = self.applier.take() {
             applier.join().await;
         }
         for input in self.inbox.take_now() {
             match input {
-                Input::Applied { group, index } => self.applied(group, index),
+                Input::Applied { group, index } => self.on_applied(group, index),
                 Input::Failed(error) => return Err(error),
                 _ => {}
             }

@@ -15,26 +15,26 @@ use crate::event::RaftEvent;
 use crate::group::Group;
 
 /// With `missed_ticks = "drop"`, the maximum number of ticks that the loop sleeps.
-const LOOK_TICKS: u64 = 10;
+const MAX_SLEEP_TICKS: u64 = 10;
 /// The limit on ticks per iteration, in maximum election timeouts. It is longer than a busy thread
 /// stays blocked, but too short to flood peers.
-pub(super) const TIMEOUTS_MAX: u64 = 20;
+pub(super) const MAX_CATCH_UP_TIMEOUTS: u64 = 20;
 
 /// The tick counter. Tick 0 is at a random offset before boot.
 pub(crate) struct Ticks {
     pub(crate) origin: Mono,
     pub(crate) tick_ns: u64,
-    pub(crate) done: u64,
+    pub(crate) elapsed: u64,
     /// The loop's scheduled wake-up time.
     pub(crate) wake_at: Mono,
 }
 
 impl Ticks {
-    fn at(&self, point: Mono) -> u64 {
-        (point.0.saturating_sub(self.origin.0) / self.tick_ns).max(self.done)
+    fn tick_at(&self, time: Mono) -> u64 {
+        (time.0.saturating_sub(self.origin.0) / self.tick_ns).max(self.elapsed)
     }
 
-    fn point(&self, ticks: u64) -> Mono {
+    fn time_of(&self, ticks: u64) -> Mono {
         Mono(self.origin.0.saturating_add(ticks.saturating_mul(self.tick_ns)))
     }
 }
@@ -42,10 +42,10 @@ impl Ticks {
 impl Driver {
     /// Delivers the ticks that are due.
     pub(super) fn catch_up(&mut self, now: Mono) {
-        let due = self.ticks.at(now) - self.ticks.done;
+        let due = self.ticks.tick_at(now) - self.ticks.elapsed;
         let wake_at = self.ticks.wake_at;
-        let in_time = self.ticks.at(wake_at.min(now)) - self.ticks.done;
-        let missed = due - in_time;
+        let on_time = self.ticks.tick_at(wake_at.min(now)) - self.ticks.elapsed;
+        let missed = due - on_time;
         let late = now.since(wake_at);
         if late > self.config.heartbeat() {
             let late_ns = host::unit::nanos(late);
@@ -53,30 +53,31 @@ impl Driver {
             self.host.emit(RaftEvent::ThreadLate { group, late_ns, ticks: missed });
         }
         let deliver = match self.config.missed_ticks {
-            MissedTicks::Drop => in_time + missed.min(1),
+            MissedTicks::Drop => on_time + missed.min(1),
             MissedTicks::Deliver => due,
         };
-        self.ticks.done += due;
-        for _ in 0..deliver.min(self.config.election_ticks().1 * TIMEOUTS_MAX) {
+        self.ticks.elapsed += due;
+        for _ in 0..deliver.min(self.config.election_ticks().1 * MAX_CATCH_UP_TIMEOUTS) {
             for at in 0..self.groups.len() {
                 if self.groups[at].tick(&self.host, now) {
-                    self.touch(at);
+                    self.mark_dirty(at);
                 }
             }
         }
-        self.groups.iter_mut().for_each(|group| group.sends_again(now));
+        self.groups.iter_mut().for_each(|group| group.resend_overdue(now));
     }
 
     /// Sets the time at which the loop wakes if no input arrives.
-    pub(super) fn plan_wake(&mut self) {
-        let wait = self.groups.iter().filter(|g| !g.stands_still());
-        let wait = wait.map(Group::ticks_to_event).min();
+    pub(super) fn schedule_wakeup(&mut self) {
+        let wait = self.groups.iter().filter(|g| !g.is_paused());
+        let wait = wait.map(Group::ticks_until_timeout).min();
         // A ticker that drops missed ticks detects a stall by waking late, so it must wake often.
         // Ticks due before the scheduled wake-up are not counted as missed.
         let wait = match self.config.missed_ticks {
-            MissedTicks::Drop => Some(wait.unwrap_or(LOOK_TICKS).min(LOOK_TICKS)),
+            MissedTicks::Drop => Some(wait.unwrap_or(MAX_SLEEP_TICKS).min(MAX_SLEEP_TICKS)),
             MissedTicks::Deliver => wait,
         };
-        self.ticks.wake_at = wait.map_or(Mono::NEVER, |w| self.ticks.point(self.ticks.done + w));
+        self.ticks.wake_at =
+            wait.map_or(Mono::NEVER, |w| self.ticks.time_of(self.ticks.elapsed + w));
     }
 }

@@ -12,10 +12,10 @@ use crate::event::RaftEvent;
 /// The limit on pending bytes is this value times `max_waiters`.
 const BYTES_PER_WAITER: u64 = 32 << 10;
 /// `WaitersGrew` is emitted again after the number of waiters has grown by this much.
-const WAITERS_STEP: usize = 32;
+const WAITERS_REPORT_STEP: usize = 32;
 
 /// A batch of proposals passed to the state machine but not applied yet.
-pub(super) struct Applying {
+pub(super) struct ApplyingBatch {
     /// The last index of the batch.
     pub index: u64,
     pub count: usize,
@@ -29,19 +29,24 @@ pub(super) fn size_of(entry: &Entry) -> u64 {
 
 impl Group {
     /// Returns the number of pending proposals and reads.
-    fn waiting(&self) -> usize {
-        let asked: usize = self.asked.iter().map(|(_, _, replies)| replies.len()).sum();
-        self.waiters.len() + self.applying_count + self.reading.len() + asked + self.behind.len()
+    fn pending_requests(&self) -> usize {
+        let unconfirmed: usize =
+            self.unconfirmed_reads.iter().map(|(_, _, replies)| replies.len()).sum();
+        self.waiters.len()
+            + self.applying_count
+            + self.new_reads.len()
+            + unconfirmed
+            + self.confirmed_reads.len()
     }
 
     /// Returns how many more requests can be admitted.
-    pub(super) fn room(&self) -> usize {
-        (self.config.max_waiters as usize).saturating_sub(self.waiting())
+    pub(super) fn remaining_capacity(&self) -> usize {
+        (self.config.max_waiters as usize).saturating_sub(self.pending_requests())
     }
 
     /// Returns how many of this iteration's proposals can be admitted, in order. The last one may
     /// exceed the byte limit, so that a large proposal is not rejected forever.
-    pub(super) fn admissible(&self) -> usize {
+    pub(super) fn admissible_count(&self) -> usize {
         let limit = self.config.max_waiters * BYTES_PER_WAITER;
         let mut bytes = self.waiting_bytes;
         let fits = |(entry, _): &&(Entry, _)| {
@@ -49,7 +54,7 @@ impl Group {
             bytes += size_of(entry);
             before < limit
         };
-        self.proposals.iter().take(self.room()).take_while(fits).count()
+        self.proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
     }
 
     /// Fails every uncommitted proposal with `Stopped` (outcome unknown).
@@ -66,14 +71,14 @@ impl Group {
     }
 
     /// Emits `WaitersGrew` if the number of waiters is well above the last reported maximum.
-    pub(crate) fn state_waiters(&mut self, host: &Host) {
-        let count = self.waiting();
+    pub(crate) fn report_waiters(&mut self, host: &Host) {
+        let count = self.pending_requests();
         assert!(
             count > 0 || self.waiting_bytes == 0,
             "`waiting_bytes` is nonzero but no request is pending"
         );
-        if count >= self.stated_waiters + WAITERS_STEP {
-            self.stated_waiters = count;
+        if count >= self.reported_waiters + WAITERS_REPORT_STEP {
+            self.reported_waiters = count;
             host.emit(RaftEvent::WaitersGrew { group: self.id, count: count as u64 });
         }
     }

@@ -18,29 +18,29 @@ use crate::lease::Stamp;
 use crate::plants::Plants;
 
 /// The maximum number of unconfirmed read index requests in raft-rs.
-const UNSETTLED_MAX: u64 = 256;
+const MAX_UNCONFIRMED_READ_REQUESTS: u64 = 256;
 
 impl Group {
     /// Fails all unconfirmed reads with `NotLeader`. Pending proposals are kept, because they may
     /// still succeed.
-    pub(super) fn lead_no_more(&mut self, leader: u64) {
-        let refused = || Err(ProposeError::NotLeader { leader });
-        self.read_settled = self.read_count;
-        let asked = self.asked.drain(..).flat_map(|(_, _, replies)| replies);
-        for reply in asked.chain(self.reading.drain(..)) {
-            reply.give(refused());
+    pub(super) fn redirect_reads(&mut self, leader: u64) {
+        let not_leader = || Err(ProposeError::NotLeader { leader });
+        self.last_resolved_read_request = self.last_read_request;
+        let unconfirmed = self.unconfirmed_reads.drain(..).flat_map(|(_, _, replies)| replies);
+        for reply in unconfirmed.chain(self.new_reads.drain(..)) {
+            reply.respond(not_leader());
         }
     }
 
     /// Queues a read, or fails it with `Dropped` if the leader is at capacity.
     pub(crate) fn add_reader(&mut self, now: Mono, reply: ReadReply) {
-        if self.is_leader() && self.room() == 0 {
-            return reply.give(Err(ProposeError::Dropped));
+        if self.is_leader() && self.remaining_capacity() == 0 {
+            return reply.respond(Err(ProposeError::Dropped));
         }
-        if self.reading.is_empty() {
-            self.reading_since = now;
+        if self.new_reads.is_empty() {
+            self.new_reads_since = now;
         }
-        self.reading.push(reply);
+        self.new_reads.push(reply);
     }
 
     /// Processes the queued reads once this leader may serve them. Under a lease they are confirmed
@@ -50,16 +50,16 @@ impl Group {
     /// linearization point. If the lease was valid then, there was no other leader, so every
     /// acknowledged write was committed on this node. This remains true even if the thread is then
     /// paused until after the lease expires.
-    pub(crate) fn read(&mut self, host: &Host, now: Mono) {
-        if self.reading.is_empty() && self.asked.is_empty() {
+    pub(crate) fn process_reads(&mut self, host: &Host, now: Mono) {
+        if self.new_reads.is_empty() && self.unconfirmed_reads.is_empty() {
             return;
         }
         if !self.is_leader() {
-            self.lead_no_more(self.leader());
+            self.redirect_reads(self.leader());
             return;
         }
-        self.refuse_late(now);
-        if self.reading.is_empty() {
+        self.expire_reads(now);
+        if self.new_reads.is_empty() {
             return;
         }
         // A newly elected leader may seem to need no confirmation, but it may not know yet what its
@@ -68,66 +68,70 @@ impl Group {
         if !early && !self.raw.raft.commit_to_current_term() {
             return;
         }
-        let held = self.holds_lease(host, now);
-        if held || early || self.plants.read_without_quorum {
+        let has_lease = self.holds_lease(host, now);
+        if has_lease || early || self.plants.read_without_quorum {
             let index = self.raw.raft.raft_log.committed;
-            if held && !early {
+            if has_lease && !early {
                 let group = self.id;
                 let term = self.raw.raft.term;
-                let reads = self.reading.len() as u64;
+                let reads = self.new_reads.len() as u64;
                 host.emit(RaftEvent::LeaseRead { group, term, index, reads });
             }
-            self.behind.extend(self.reading.drain(..).map(|r| (index, r)));
+            self.confirmed_reads.extend(self.new_reads.drain(..).map(|r| (index, r)));
             self.release_reads();
             return;
         }
-        if self.read_count - self.read_settled >= UNSETTLED_MAX && !self.plants.waiters_leaked {
+        if self.last_read_request - self.last_resolved_read_request >= MAX_UNCONFIRMED_READ_REQUESTS
+            && !self.plants.waiters_leaked
+        {
             return;
         }
-        self.read_count += 1;
-        let number = self.read_count;
-        self.asked.push_back((number, now, std::mem::take(&mut self.reading)));
+        self.last_read_request += 1;
+        let number = self.last_read_request;
+        self.unconfirmed_reads.push_back((number, now, std::mem::take(&mut self.new_reads)));
         self.raw.read_index(number.to_le_bytes().to_vec());
     }
 
     /// Fails reads that have waited too long for leadership to be confirmed. They get `Dropped` and
     /// can safely be retried.
-    fn refuse_late(&mut self, now: Mono) {
+    fn expire_reads(&mut self, now: Mono) {
         if self.plants.waiters_leaked {
             return;
         }
-        let patience = self.config.election_timeout.max;
-        let late = |since: Mono| now.since(since) > patience;
-        while self.asked.front().is_some_and(|(_, since, _)| late(*since)) {
-            let (_, _, replies) = self.asked.pop_front().expect("checked by the loop condition");
-            replies.into_iter().for_each(|reply| reply.give(Err(ProposeError::Dropped)));
+        let timeout = self.config.election_timeout.max;
+        let is_expired = |since: Mono| now.since(since) > timeout;
+        while self.unconfirmed_reads.front().is_some_and(|(_, since, _)| is_expired(*since)) {
+            let (_, _, replies) =
+                self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
+            replies.into_iter().for_each(|reply| reply.respond(Err(ProposeError::Dropped)));
         }
-        if late(self.reading_since) {
-            self.reading.drain(..).for_each(|reply| reply.give(Err(ProposeError::Dropped)));
+        if is_expired(self.new_reads_since) {
+            self.new_reads.drain(..).for_each(|reply| reply.respond(Err(ProposeError::Dropped)));
         }
     }
 
     /// Handles a confirmed read index. Reads with a request number up to the one in `context` can
     /// be served at `index`.
-    pub(crate) fn confirmed(&mut self, context: &[u8], index: u64) {
+    pub(crate) fn on_read_index(&mut self, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
-        self.read_settled = self.read_settled.max(number);
-        while self.asked.front().is_some_and(|(n, ..)| *n <= number) {
-            let (_, _, replies) = self.asked.pop_front().expect("checked by the loop condition");
-            self.behind.extend(replies.into_iter().map(|r: ReadReply| (index, r)));
+        self.last_resolved_read_request = self.last_resolved_read_request.max(number);
+        while self.unconfirmed_reads.front().is_some_and(|(n, ..)| *n <= number) {
+            let (_, _, replies) =
+                self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
+            self.confirmed_reads.extend(replies.into_iter().map(|r: ReadReply| (index, r)));
         }
         self.release_reads();
     }
 
     /// Returns whether any read is waiting for the state machine.
     pub(crate) fn has_readers(&self) -> bool {
-        !self.behind.is_empty()
+        !self.confirmed_reads.is_empty()
     }
 
     /// Fails uncommitted proposals and confirmed reads with `Stopped` (outcome unknown).
-    pub(crate) fn lets_go(&mut self) {
+    pub(crate) fn fail_pending(&mut self) {
         self.drop_waiters();
-        self.behind.clear();
+        self.confirmed_reads.clear();
     }
 
     /// Completes the reads whose index has been applied. The apply task responds to proposers
@@ -135,13 +139,13 @@ impl Group {
     pub(crate) fn release_reads(&mut self) {
         self.release_applied();
         let applied = if self.plants.read_before_applied { u64::MAX } else { self.applied };
-        let due = self.behind.extract_if(.., |(index, _)| *index <= applied);
+        let due = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
         if self.plants.neutral_reads_in_reverse {
-            due.collect::<Vec<_>>().into_iter().rev().for_each(|(_, reply)| reply.give(Ok(())));
+            due.collect::<Vec<_>>().into_iter().rev().for_each(|(_, reply)| reply.respond(Ok(())));
             return;
         }
         for (_, reply) in due {
-            reply.give(Ok(()));
+            reply.respond(Ok(()));
         }
     }
 
@@ -159,20 +163,20 @@ impl Group {
     fn holds_lease(&mut self, host: &Host, now: Mono) -> bool {
         let clock = self.lease_clock(host, now);
         let Some(lease) = &mut self.lease else { return false };
-        lease.extend_alone(clock);
-        let was_taken = lease.until() > Mono(0);
-        let held = lease.holds(clock) || (was_taken && self.plants.lease_never_ends);
-        self.state_lease(host, now);
+        lease.renew_if_sole_voter(clock);
+        let was_acquired = lease.until() > Mono(0);
+        let held = lease.is_valid(clock) || (was_acquired && self.plants.lease_never_ends);
+        self.report_lease(host, now);
         held
     }
 
     /// Emits `LeaseHeld` if the lease was acquired or extended since the last such event.
-    fn state_lease(&mut self, host: &Host, now: Mono) {
+    fn report_lease(&mut self, host: &Host, now: Mono) {
         let clock = self.lease_clock(host, now);
         let Some(lease) = &self.lease else { return };
         let until = lease.until();
-        if until > self.lease_stated && self.raw.raft.commit_to_current_term() {
-            self.lease_stated = until;
+        if until > self.reported_lease_expiry && self.raw.raft.commit_to_current_term() {
+            self.reported_lease_expiry = until;
             let group = self.id;
             let term = self.raw.raft.term;
             let until_ns = (now + until.since(clock)).0;
@@ -181,39 +185,39 @@ impl Group {
     }
 
     /// Resets the lease when this node becomes the leader, and releases it when leadership ends.
-    pub(super) fn lease_follows(&mut self, host: &Host, was: StateRole, term: u64) {
-        let leads = self.is_leader();
-        if was == StateRole::Leader && !leads {
-            self.give_up_lease(host, term);
-        } else if leads
-            && was != StateRole::Leader
+    pub(super) fn update_lease_for_role(&mut self, host: &Host, old_role: StateRole, term: u64) {
+        let is_leader = self.is_leader();
+        if old_role == StateRole::Leader && !is_leader {
+            self.release_lease(host, term);
+        } else if is_leader
+            && old_role != StateRole::Leader
             && let Some(lease) = &mut self.lease
         {
             lease.begin();
-            self.lease_stated = Mono(0);
+            self.reported_lease_expiry = Mono(0);
         }
     }
 
-    pub(super) fn give_up_lease(&mut self, host: &Host, term: u64) {
+    pub(super) fn release_lease(&mut self, host: &Host, term: u64) {
         let clock = self.lease_clock(host, host.now());
-        let stated = self.lease_stated > Mono(0);
-        if self.lease.as_mut().is_some_and(|lease| lease.give_up(clock)) && stated {
+        let was_reported = self.reported_lease_expiry > Mono(0);
+        if self.lease.as_mut().is_some_and(|lease| lease.release(clock)) && was_reported {
             host.emit(RaftEvent::LeaseEnded { group: self.id, term });
         }
     }
 
     /// Adds the leader's lease stamp to an outgoing heartbeat.
-    pub(crate) fn stamp(&self, host: &Host, now: Mono, message: &mut Message) {
+    pub(crate) fn stamp_heartbeat(&self, host: &Host, now: Mono, message: &mut Message) {
         if let Some(lease) = &self.lease
             && message.get_msg_type() == MessageType::MsgHeartbeat
         {
-            message.context = lease.stamp(self.lease_clock(host, now)).seal(&message.context);
+            message.context = lease.stamp(self.lease_clock(host, now)).append_to(&message.context);
         }
     }
 
     /// Processes the lease stamp on an incoming message, and removes it where raft-rs must not see
     /// it.
-    pub(super) fn stamps(&mut self, host: &Host, now: Mono, message: &mut Message) {
+    pub(super) fn handle_incoming_stamp(&mut self, host: &Host, now: Mono, message: &mut Message) {
         match message.get_msg_type() {
             // raft-rs echoes the stamp in its response, which makes the promise. Remove it if this
             // node cannot make that promise.
@@ -234,8 +238,8 @@ impl Group {
                 let clock = self.lease_clock(host, now);
                 let sent = if self.plants.lease_from_ack { clock } else { stamp.sent };
                 if let Some(lease) = &mut self.lease {
-                    lease.returned(message.from, sent, clock);
-                    self.state_lease(host, now);
+                    lease.record_stamp(message.from, sent, clock);
+                    self.report_lease(host, now);
                 }
             }
             _ => {}
@@ -245,14 +249,14 @@ impl Group {
     /// Returns whether the message is a vote request that this node must ignore because of its
     /// lease promise. Campaigns for a leadership transfer are exempt, as are requests from earlier
     /// terms, which cannot win.
-    pub(super) fn owes_silence(&self, now: Mono, message: &Message) -> bool {
+    pub(super) fn promise_forbids_vote(&self, now: Mono, message: &Message) -> bool {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
         let Some(promise) = self.promise else { return false };
         matches!(message.get_msg_type(), MsgRequestVote | MsgRequestPreVote)
             && !self.is_leader()
             && message.term >= self.raw.raft.term
             && message.context != CAMPAIGN_TRANSFER
-            && (self.heard_any || !self.plants.vote_right_after_boot)
-            && promise.binds(self.heard, now)
+            && (self.has_seen_leader || !self.plants.vote_right_after_boot)
+            && promise.is_active(self.last_leader_contact, now)
     }
 }

@@ -15,17 +15,17 @@ use super::Group;
 use crate::config::TimerRestarts;
 
 /// The election timer's state before a message that might wrongly restart it.
-pub(super) struct Timer {
+pub(super) struct SavedTimer {
     elapsed: usize,
-    pinned: usize,
+    timeout: usize,
     role: StateRole,
     /// The candidate and its term, if the message is a vote request.
-    asks: Option<(u64, u64)>,
+    request: Option<(u64, u64)>,
 }
 
 impl Group {
     /// Saves the election timer if raft-rs might wrongly restart it for this message.
-    pub(super) fn timer_before(&self, message: &Message) -> Option<Timer> {
+    pub(super) fn save_election_timer(&self, message: &Message) -> Option<SavedTimer> {
         use MessageType::{MsgRequestVote, MsgRequestVoteResponse};
         let raft = &self.raw.raft;
         // A node that is unaware of its removal campaigns forever, and would otherwise delay every
@@ -35,28 +35,28 @@ impl Group {
         if restarts || raft.state == StateRole::Leader {
             return None;
         }
-        let asks = match message.get_msg_type() {
+        let request = match message.get_msg_type() {
             MsgRequestVote => Some((message.from, message.term)),
             MsgRequestVoteResponse => None,
             _ => return None,
         };
         let elapsed = raft.election_elapsed;
         let role = raft.state;
-        Some(Timer { elapsed, pinned: self.pinned, role, asks })
+        Some(SavedTimer { elapsed, timeout: self.election_timeout, role, request })
     }
 
     /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
     /// leader.
-    pub(super) fn timer_goes_on(&mut self, timer: Option<Timer>) {
-        let Some(Timer { elapsed, pinned, role, asks }) = timer else { return };
+    pub(super) fn restore_election_timer(&mut self, timer: Option<SavedTimer>) {
+        let Some(SavedTimer { elapsed, timeout, role, request }) = timer else { return };
         let raft = &mut self.raw.raft;
-        let granted = asks == Some((raft.vote, raft.term));
-        let stands = raft.state == StateRole::Candidate && role != StateRole::Candidate;
-        if granted || stands || raft.state == StateRole::Leader {
+        let granted = request == Some((raft.vote, raft.term));
+        let became_candidate = raft.state == StateRole::Candidate && role != StateRole::Candidate;
+        if granted || became_candidate || raft.state == StateRole::Leader {
             return;
         }
-        self.pinned = pinned;
+        self.election_timeout = timeout;
         raft.election_elapsed = elapsed;
-        raft.set_randomized_election_timeout(pinned);
+        raft.set_randomized_election_timeout(timeout);
     }
 }

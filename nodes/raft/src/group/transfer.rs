@@ -9,11 +9,11 @@ use host::Host;
 
 use super::Group;
 use crate::ProposeError;
-use crate::answer::Answer;
 use crate::event::RaftEvent;
+use crate::responder::Responder;
 
 /// The callback of a leadership transfer.
-pub(crate) type TransferReply = Answer<()>;
+pub(crate) type TransferReply = Responder<()>;
 
 /// A leadership transfer in progress.
 pub(super) struct Transfer {
@@ -25,16 +25,16 @@ pub(super) struct Transfer {
 
 impl Group {
     /// Starts transferring leadership to voter `to`.
-    pub(crate) fn hand_over(&mut self, host: &Host, to: u64, reply: TransferReply) {
+    pub(crate) fn transfer_leadership(&mut self, host: &Host, to: u64, reply: TransferReply) {
         // Append earlier proposals first, so that they are replicated to the target.
         self.propose(host);
         let raft = &self.raw.raft;
         if !self.is_leader() {
-            reply.give(Err(ProposeError::NotLeader { leader: self.leader() }));
+            reply.respond(Err(ProposeError::NotLeader { leader: self.leader() }));
             return;
         }
         if to == raft.id || !self.membership.votes(to) {
-            reply.give(Err(ProposeError::Dropped));
+            reply.respond(Err(ProposeError::Dropped));
             return;
         }
         let term = raft.term;
@@ -45,21 +45,21 @@ impl Group {
         self.end_transfer(Err(ProposeError::Dropped));
         // Release the lease before `MsgTimeoutNow` can be sent.
         if !self.plants.lease_survives_transfer {
-            self.give_up_lease(host, term);
+            self.release_lease(host, term);
         }
         self.transfer = Some(Transfer { to, term, replies: vec![reply] });
         self.raw.transfer_leader(to);
         host.emit(RaftEvent::TransferStarted { group: self.id, term, to });
-        self.observe(host, false);
+        self.observe_role(host, false);
     }
 
     /// Returns whether a leadership transfer is in progress.
-    pub(crate) fn hands_over(&self) -> bool {
+    pub(crate) fn is_transferring(&self) -> bool {
         self.transfer.is_some()
     }
 
     /// Completes the transfer once another leader is known, or fails it if raft-rs has aborted it.
-    pub(super) fn watch_transfer(&mut self) {
+    pub(super) fn check_transfer(&mut self) {
         let Some(transfer) = &self.transfer else { return };
         let raft = &self.raw.raft;
         if raft.term > transfer.term && raft.leader_id != 0 && raft.leader_id != raft.id {
@@ -72,7 +72,7 @@ impl Group {
 
     fn end_transfer(&mut self, outcome: Result<(), ProposeError>) {
         if let Some(transfer) = self.transfer.take() {
-            transfer.replies.into_iter().for_each(|reply| reply.give(outcome));
+            transfer.replies.into_iter().for_each(|reply| reply.respond(outcome));
         }
     }
 }

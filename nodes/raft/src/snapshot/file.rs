@@ -17,8 +17,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
 use raft::eraftpb::ConfState;
 
-use crate::format::FOREIGN;
-use crate::log::Mark;
+use crate::format::UNKNOWN_FORMAT;
+use crate::log::LogPosition;
 use crate::rope::{Numbers, Reader};
 use crate::wal::codec::{MAX_CONTEXT, decode_conf, encode_conf};
 
@@ -69,7 +69,7 @@ pub(crate) fn path(group: u32, index: u64) -> String {
 /// Encodes a snapshot file.
 pub(crate) fn encode(
     group: u32,
-    mark: Mark,
+    mark: LogPosition,
     conf: &ConfState,
     (since, image): (u64, &Image),
 ) -> Chunks {
@@ -97,29 +97,29 @@ pub(crate) fn encode(
 
 /// One decoded section of a snapshot file: a full snapshot or a delta.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct Section {
     /// The index of the base snapshot, or 0 for a full snapshot.
     pub(crate) since: u64,
     pub(crate) group: u32,
-    pub(crate) mark: Mark,
+    pub(crate) mark: LogPosition,
     pub(crate) conf: ConfState,
     pub(crate) data: Chunks,
 }
 
 /// The fixed-size header of a section, parsed but not yet verified.
-struct Head {
+struct SectionHeader {
     crc: u32,
-    members: u32,
+    membership_len: u32,
     image_crc: u32,
     group: u32,
     format: u32,
-    mark: Mark,
+    mark: LogPosition,
     image_len: u64,
     since: u64,
 }
 
-impl Head {
-    fn read(header: &[u8]) -> Result<Head, &'static str> {
+impl SectionHeader {
+    fn read(header: &[u8]) -> Result<SectionHeader, &'static str> {
         let numbers = || {
             let mut n = Numbers(header);
             let crc = n.u32()?;
@@ -128,14 +128,24 @@ impl Head {
             let image_crc = n.u32()?;
             let group = n.u32()?;
             let format = n.u32()?;
-            let mark = Mark { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
+            let mark = LogPosition { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
             let image_len = n.u64()?;
             let since = n.u64()?;
-            let head = Head { crc, members, image_crc, group, format, mark, image_len, since };
+            let head = SectionHeader {
+                crc,
+                membership_len: members,
+                image_crc,
+                group,
+                format,
+                mark,
+                image_len,
+                since,
+            };
             Some((magic, head))
         };
         let (magic, head) = numbers().ok_or("the header is truncated")?;
-        let plausible = magic == MAGIC && (1..=MAX_CONTEXT).contains(&(head.members as usize));
+        let plausible =
+            magic == MAGIC && (1..=MAX_CONTEXT).contains(&(head.membership_len as usize));
         if plausible { Ok(head) } else { Err("not a snapshot file") }
     }
 
@@ -147,98 +157,116 @@ impl Head {
         if hasher.finalize() != self.crc {
             return Err("header checksum mismatch");
         }
-        decode_conf(members).filter(|_| self.format == FORMAT).ok_or(FOREIGN)
+        decode_conf(members).filter(|_| self.format == FORMAT).ok_or(UNKNOWN_FORMAT)
     }
 }
 
 /// Returns the index of the base snapshot named in `header`, or 0 for a full snapshot.
-pub(crate) fn since(header: &[u8]) -> Result<u64, &'static str> {
-    Head::read(header).map(|head| head.since)
+pub(crate) fn base_index(header: &[u8]) -> Result<u64, &'static str> {
+    SectionHeader::read(header).map(|head| head.since)
 }
 
 /// Decodes and verifies a file. Returns at least one section.
-pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Read>, &'static str> {
-    let mut all = Vec::<Read>::new();
+pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Section>, &'static str> {
+    let mut all = Vec::<Section>::new();
     let mut at = 0;
     while all.is_empty() || at < rope.len() {
-        let (read, len) = section(&rope.slice(at, rope.len() - at))?;
-        let rests = |last: &Read| (read.group, read.since) == (last.group, last.mark.index);
-        if !all.last().is_none_or(rests) {
+        let (decoded, len) = decode_section(&rope.slice(at, rope.len() - at))?;
+        let follows =
+            |last: &Section| (decoded.group, decoded.since) == (last.group, last.mark.index);
+        if !all.last().is_none_or(follows) {
             return Err("a section is not based on the previous one");
         }
-        all.push(read);
+        all.push(decoded);
         at += len;
     }
     Ok(all)
 }
 
 /// Decodes the first section of `rope` and returns it with its length.
-fn section(rope: &Chunks) -> Result<(Read, u64), &'static str> {
+fn decode_section(rope: &Chunks) -> Result<(Section, u64), &'static str> {
     let mut reader = Reader::new(rope);
     let header = reader.take(HEADER as u64).ok_or("the header is truncated")?;
-    let head = Head::read(&header)?;
-    let members = reader.take(u64::from(head.members)).ok_or("the membership is truncated")?;
+    let head = SectionHeader::read(&header)?;
+    let members =
+        reader.take(u64::from(head.membership_len)).ok_or("the membership is truncated")?;
     let conf = head.verify(&header, &members)?;
-    let front = reader.position();
+    let image_offset = reader.position();
     let len = head.image_len;
     if len > reader.left() {
         return Err("the image length exceeds the file size");
     }
-    let data = rope.slice(front, len);
+    let data = rope.slice(image_offset, len);
     let mut hasher = crc32fast::Hasher::new();
     data.parts().for_each(|part| host::crc::add(&mut hasher, part));
     if hasher.finalize() != head.image_crc {
         return Err("image checksum mismatch");
     }
-    let Head { group, mark, since, .. } = head;
-    Ok((Read { group, mark, conf, data, since }, front + len))
+    let SectionHeader { group, mark, since, .. } = head;
+    Ok((Section { group, mark, conf, data, since }, image_offset + len))
 }
 
 /// Verifies an incoming snapshot file without buffering it. The file must match its announcement
 /// before it gets its final name, because the snapshot then replaces log entries.
-pub(crate) struct Arriving<'a> {
+pub(crate) struct StreamVerifier<'a> {
     pub(crate) group: u32,
-    pub(crate) mark: Mark,
+    pub(crate) mark: LogPosition,
     pub(crate) conf: &'a ConfState,
     /// The length of the whole file.
     pub(crate) len: u64,
     /// The offset of the current section, and the index of the snapshot that it must be based on.
-    begin: u64,
-    before: u64,
+    section_offset: u64,
+    expected_base: u64,
     /// The current section's header and membership, as received so far.
-    front: Vec<u8>,
-    head: Option<Head>,
+    prefix: Vec<u8>,
+    head: Option<SectionHeader>,
     image: crc32fast::Hasher,
     /// The number of image bytes still to come in the current section.
     left: u64,
 }
 
-impl<'a> Arriving<'a> {
-    pub(crate) fn new(group: u32, mark: Mark, conf: &'a ConfState, len: u64) -> Arriving<'a> {
+impl<'a> StreamVerifier<'a> {
+    pub(crate) fn new(
+        group: u32,
+        mark: LogPosition,
+        conf: &'a ConfState,
+        len: u64,
+    ) -> StreamVerifier<'a> {
         let front = Vec::new();
         let image = crc32fast::Hasher::new();
-        Arriving { group, mark, conf, len, begin: 0, before: 0, front, head: None, image, left: 0 }
+        StreamVerifier {
+            group,
+            mark,
+            conf,
+            len,
+            section_offset: 0,
+            expected_base: 0,
+            prefix: front,
+            head: None,
+            image,
+            left: 0,
+        }
     }
 
     /// Verifies the next bytes. Fails as soon as they cannot belong to the announced file.
     pub(crate) fn push(&mut self, piece: &Chunks) -> Result<(), &'static str> {
-        piece.parts().try_for_each(|part| self.part(part))
+        piece.parts().try_for_each(|part| self.push_slice(part))
     }
 
-    fn part(&mut self, mut part: &[u8]) -> Result<(), &'static str> {
+    fn push_slice(&mut self, mut part: &[u8]) -> Result<(), &'static str> {
         while !part.is_empty() {
-            let members = self.head.as_ref().map_or(0, |h| h.members as usize);
-            let missing = HEADER + members - self.front.len();
+            let members = self.head.as_ref().map_or(0, |h| h.membership_len as usize);
+            let missing = HEADER + members - self.prefix.len();
             if missing > 0 {
                 let (front, rest) = part.split_at(missing.min(part.len()));
-                self.front.extend_from_slice(front);
+                self.prefix.extend_from_slice(front);
                 part = rest;
                 if front.len() < missing {
                     return Ok(());
                 }
                 match &self.head {
-                    None => self.head = Some(Head::read(&self.front)?),
-                    Some(head) => self.left = self.agrees(head)?,
+                    None => self.head = Some(SectionHeader::read(&self.prefix)?),
+                    Some(head) => self.left = self.check_section(head)?,
                 }
             } else {
                 let (image, rest) = part.split_at(part.len().min(self.left as usize));
@@ -246,9 +274,9 @@ impl<'a> Arriving<'a> {
                 self.left -= image.len() as u64;
                 part = rest;
             }
-            let members = self.head.as_ref().map_or(0, |h| h.members as usize);
-            if members > 0 && self.front.len() == HEADER + members && self.left == 0 {
-                self.ends()?;
+            let members = self.head.as_ref().map_or(0, |h| h.membership_len as usize);
+            if members > 0 && self.prefix.len() == HEADER + members && self.left == 0 {
+                self.finish_section()?;
             }
         }
         Ok(())
@@ -256,10 +284,10 @@ impl<'a> Arriving<'a> {
 
     /// Checks the current section's header and membership against the announcement. Returns the
     /// image length.
-    fn agrees(&self, head: &Head) -> Result<u64, &'static str> {
-        let (header, members) = self.front.split_at(HEADER);
+    fn check_section(&self, head: &SectionHeader) -> Result<u64, &'static str> {
+        let (header, members) = self.prefix.split_at(HEADER);
         let conf = head.verify(header, members)?;
-        let front = self.begin + self.front.len() as u64;
+        let front = self.section_offset + self.prefix.len() as u64;
         let end = head.image_len.checked_add(front);
         if end.is_none_or(|end| end > self.len) {
             return Err("the length does not match the announcement");
@@ -268,26 +296,26 @@ impl<'a> Arriving<'a> {
             true => head.mark == self.mark && conf == *self.conf,
             false => head.mark.index < self.mark.index,
         };
-        if !fits || (head.group, head.since) != (self.group, self.before) {
+        if !fits || (head.group, head.since) != (self.group, self.expected_base) {
             return Err("the snapshot does not match the announcement");
         }
         Ok(head.image_len)
     }
 
     /// Verifies the image checksum of a fully received section and moves on to the next.
-    fn ends(&mut self) -> Result<(), &'static str> {
+    fn finish_section(&mut self) -> Result<(), &'static str> {
         let head = self.head.take().expect("the header was received");
-        self.begin += self.front.len() as u64 + head.image_len;
-        self.before = head.mark.index;
-        self.front.clear();
+        self.section_offset += self.prefix.len() as u64 + head.image_len;
+        self.expected_base = head.mark.index;
+        self.prefix.clear();
         let fits = std::mem::take(&mut self.image).finalize() == head.image_crc;
         if fits { Ok(()) } else { Err("image checksum mismatch") }
     }
 
     /// Checks that the snapshot is complete, after all announced bytes were pushed.
     pub(crate) fn finish(self) -> Result<(), &'static str> {
-        let whole = self.begin == self.len && self.before == self.mark.index;
-        if whole { Ok(()) } else { Err("the snapshot is truncated") }
+        let complete = self.section_offset == self.len && self.expected_base == self.mark.index;
+        if complete { Ok(()) } else { Err("the snapshot is truncated") }
     }
 }
 
@@ -303,7 +331,7 @@ mod tests {
         image.push_summed(body.clone(), crc32fast::hash(&body));
         image.push(Bytes::from_static(b"tail"));
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        (encode(3, Mark { index: 9, term: 2, chain: 4 }, &conf, (0, &image)), image.data)
+        (encode(3, LogPosition { index: 9, term: 2, chain: 4 }, &conf, (0, &image)), image.data)
     }
 
     /// A full snapshot and two deltas, ending in the snapshot of `sample`.
@@ -313,12 +341,17 @@ mod tests {
         for (since, index) in [(0, 5), (5, 7)] {
             let mut image = Image::new();
             image.push(vec![index as u8; 300 * (index as usize - 5)].into());
-            file.extend(&encode(3, Mark { index, term: 2, chain: 3 }, &conf, (since, &image)));
+            file.extend(&encode(
+                3,
+                LogPosition { index, term: 2, chain: 3 },
+                &conf,
+                (since, &image),
+            ));
         }
         let (last, image) = sample();
         let conf = decode(&last).unwrap().remove(0).conf;
         let image = Image { crc: crc(&image), data: image };
-        file.extend(&encode(3, Mark { index: 9, term: 2, chain: 4 }, &conf, (7, &image)));
+        file.extend(&encode(3, LogPosition { index: 9, term: 2, chain: 4 }, &conf, (7, &image)));
         file
     }
 
@@ -340,7 +373,7 @@ mod tests {
         let mut holed = file.slice(0, first);
         holed.extend(&file.slice(file.len() - last, last));
         assert_eq!(decode(&holed).unwrap_err(), "a section is not based on the previous one");
-        assert!(!arrives(&holed, all[2].mark, &[1, 2, 3], 50));
+        assert!(!verifies(&holed, all[2].mark, &[1, 2, 3], 50));
     }
 
     #[test]
@@ -351,25 +384,25 @@ mod tests {
         assert_eq!(read.data, data);
     }
 
-    fn arrives(file: &Chunks, announced: Mark, voters: &[u64], step: usize) -> bool {
+    fn verifies(file: &Chunks, announced: LogPosition, voters: &[u64], step: usize) -> bool {
         let conf = ConfState { voters: voters.to_vec(), ..ConfState::default() };
-        let mut arriving = Arriving::new(3, announced, &conf, file.len());
+        let mut verifier = StreamVerifier::new(3, announced, &conf, file.len());
         let flat = file.to_bytes();
         let mut pieces = flat.chunks(step).map(|c| Chunks::from(c.to_vec()));
-        pieces.all(|piece| arriving.push(&piece).is_ok()) && arriving.finish().is_ok()
+        pieces.all(|piece| verifier.push(&piece).is_ok()) && verifier.finish().is_ok()
     }
 
     #[test]
     fn incoming_file_must_match_announcement() {
-        let mark = Mark { index: 9, term: 2, chain: 4 };
+        let mark = LogPosition { index: 9, term: 2, chain: 4 };
         let steps = [1, 7, 64, 100, 10_000].into_iter();
         for (step, file) in steps.flat_map(|step| [(step, sample().0), (step, chain())]) {
-            assert!(arrives(&file, mark, &[1, 2, 3], step));
-            assert!(!arrives(&file, Mark { index: 10, ..mark }, &[1, 2, 3], step));
-            assert!(!arrives(&file, Mark { chain: 5, ..mark }, &[1, 2, 3], step));
-            assert!(!arrives(&file, mark, &[1, 2], step));
-            assert!(!arrives(&file.slice(0, file.len() - 1), mark, &[1, 2, 3], step));
-            assert!(!arrives(&file.slice(0, 70), mark, &[1, 2, 3], step));
+            assert!(verifies(&file, mark, &[1, 2, 3], step));
+            assert!(!verifies(&file, LogPosition { index: 10, ..mark }, &[1, 2, 3], step));
+            assert!(!verifies(&file, LogPosition { chain: 5, ..mark }, &[1, 2, 3], step));
+            assert!(!verifies(&file, mark, &[1, 2], step));
+            assert!(!verifies(&file.slice(0, file.len() - 1), mark, &[1, 2, 3], step));
+            assert!(!verifies(&file.slice(0, 70), mark, &[1, 2, 3], step));
         }
     }
 
@@ -384,9 +417,9 @@ mod tests {
         let crc = crc32fast::hash(&bytes[4..HEADER + members]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
         let later = Chunks::from(bytes);
-        assert_eq!(decode(&later).unwrap_err(), FOREIGN);
-        let mut arriving = Arriving::new(3, Mark::START, &conf, later.len());
-        assert_eq!(arriving.push(&later), Err(FOREIGN));
+        assert_eq!(decode(&later).unwrap_err(), UNKNOWN_FORMAT);
+        let mut verifier = StreamVerifier::new(3, LogPosition::START, &conf, later.len());
+        assert_eq!(verifier.push(&later), Err(UNKNOWN_FORMAT));
     }
 
     proptest! {
@@ -401,8 +434,8 @@ mod tests {
             let mut bytes = file.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
-            let mark = Mark { index: 9, term: 2, chain: 4 };
-            prop_assert!(!arrives(&Chunks::from(bytes), mark, &[1, 2, 3], step));
+            let mark = LogPosition { index: 9, term: 2, chain: 4 };
+            prop_assert!(!verifies(&Chunks::from(bytes), mark, &[1, 2, 3], step));
         }
 
         #[test]

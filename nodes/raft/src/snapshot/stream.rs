@@ -14,30 +14,30 @@ use std::time::Duration;
 use host::{Addr, Chunks, Class, Host, OpenMode, Receiver, Sender, Style, is_full};
 use raft::eraftpb::{Message, MessageType};
 
-use super::file::{Arriving, MAX_LEN, path};
-use super::read::rests_on;
+use super::file::{MAX_LEN, StreamVerifier, path};
+use super::read::chain_indices;
 use crate::driver::Input;
-use crate::format::{FOREIGN, foreign};
-use crate::log::snapshot_mark;
+use crate::format::{UNKNOWN_FORMAT, foreign};
+use crate::log::decode_snapshot_position;
 use crate::mailbox::Mailbox;
-use crate::transport::accept::Accept;
+use crate::transport::accept::Acceptor;
 use crate::transport::codec::{decode_one, encode_one};
 use crate::transport::{Purpose, hello};
 
 const SNAPSHOT: Class = Class("snapshot");
-const PIECE: u64 = 1_000_000;
+const CHUNK_BYTES: u64 = 1_000_000;
 const DONE: &[u8] = b"done";
 /// How long a receiver that is out of space delays its rejection, and so the sender's retry.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+const NO_SPACE_DELAY: Duration = Duration::from_secs(1);
 
 /// An outgoing snapshot transfer.
-pub(crate) struct Outgoing {
+pub(crate) struct SnapshotSender {
     pub(crate) host: Host,
     pub(crate) addr: Addr,
     pub(crate) me: u64,
     pub(crate) cluster: u64,
-    pub(crate) dial_timeout: Duration,
-    pub(crate) stall: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) stall_timeout: Duration,
     /// Whether the snapshot may be based on others. If so, the entire chain is sent as one file.
     pub(crate) chained: bool,
     pub(crate) group: u32,
@@ -45,7 +45,7 @@ pub(crate) struct Outgoing {
     pub(crate) inbox: Mailbox<Input>,
 }
 
-impl Outgoing {
+impl SnapshotSender {
     /// Sends the snapshot and reports the result to the consensus loop.
     pub(crate) async fn run(mut self) {
         let group = self.group;
@@ -58,7 +58,7 @@ impl Outgoing {
     async fn transfer(&mut self, index: u64) -> io::Result<()> {
         let disk = self.host.disk();
         let chain = match self.chained {
-            true => rests_on(&disk, self.group, index).await?,
+            true => chain_indices(&disk, self.group, index).await?,
             false => vec![index],
         };
         let mut files = Vec::new();
@@ -71,7 +71,7 @@ impl Outgoing {
         }
         let net = self.host.net();
         let (mut tx, mut rx) =
-            net.dial(&self.addr, self.dial_timeout, Style::Stream).await?.split();
+            net.dial(&self.addr, self.connect_timeout, Style::Stream).await?.split();
         let clock = self.host.clock();
         tx.send(SNAPSHOT, hello(Purpose::Snapshot, self.me, self.cluster)).await?;
         let message = std::mem::take(&mut self.message);
@@ -79,18 +79,19 @@ impl Outgoing {
         for (file, len) in files {
             let mut at = 0;
             while at < len {
-                let piece = file.read_at(at, PIECE.min(len - at)).await?;
+                let piece = file.read_at(at, CHUNK_BYTES.min(len - at)).await?;
                 if piece.is_empty() {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 at += piece.len();
-                let sent = clock.within(self.stall, tx.send(SNAPSHOT, piece)).await;
+                let sent = clock.within(self.stall_timeout, tx.send(SNAPSHOT, piece)).await;
                 sent.ok_or(io::ErrorKind::TimedOut)??;
             }
         }
-        let answer = clock.within(self.stall, rx.recv()).await.ok_or(io::ErrorKind::TimedOut)??;
-        match answer {
-            Some(answer) if answer.to_bytes()[..] == *DONE => Ok(()),
+        let response =
+            clock.within(self.stall_timeout, rx.recv()).await.ok_or(io::ErrorKind::TimedOut)??;
+        match response {
+            Some(response) if response.to_bytes()[..] == *DONE => Ok(()),
             _ => Err(io::ErrorKind::ConnectionReset.into()),
         }
     }
@@ -99,14 +100,14 @@ impl Outgoing {
 /// Receives one snapshot. On failure, closes the connection and removes the temporary file. If disk
 /// space or memory ran out, waits before closing, because the sender retries immediately.
 pub(crate) async fn receive(
-    accept: &Accept,
+    accept: &Acceptor,
     from: u64,
-    number: u64,
+    connection_id: u64,
     mut tx: Sender,
     mut rx: Receiver,
 ) {
     let mut tmp = None;
-    match store(accept, from, number, &mut rx, &mut tmp).await {
+    match store(accept, from, connection_id, &mut rx, &mut tmp).await {
         Ok(message) => {
             if accept.inbox.push(message).is_ok() {
                 let _ = tx.send(SNAPSHOT, Chunks::from(DONE.to_vec())).await;
@@ -119,7 +120,7 @@ pub(crate) async fn receive(
             if error.kind() == io::ErrorKind::Unsupported {
                 let _ = accept.inbox.push(Input::Failed(error));
             } else if is_full(&error) || error.kind() == io::ErrorKind::OutOfMemory {
-                let pause = ROOM_PAUSE.min(accept.config.snapshot_stall / 2);
+                let pause = NO_SPACE_DELAY.min(accept.config.snapshot_stall / 2);
                 accept.host.clock().sleep(pause).await;
             }
             tx.abort();
@@ -128,21 +129,22 @@ pub(crate) async fn receive(
 }
 
 async fn store(
-    accept: &Accept,
+    accept: &Acceptor,
     from: u64,
-    number: u64,
+    connection_id: u64,
     rx: &mut Receiver,
     tmp: &mut Option<String>,
 ) -> io::Result<Input> {
     let invalid = |why: &'static str| io::Error::new(io::ErrorKind::InvalidData, why);
     let clock = accept.host.clock();
     let stall = accept.config.snapshot_stall;
-    let announced = next(clock.within(stall, rx.recv()).await)?;
+    let announced = require_frame(clock.within(stall, rx.recv()).await)?;
     let (envelope, len) =
         decode_one(&announced).ok_or(invalid("missing or invalid snapshot announcement"))?;
     let is_snapshot = envelope.message.get_msg_type() == MessageType::MsgSnapshot;
-    let mark = snapshot_mark(envelope.message.get_snapshot());
-    let Some(mark) = mark.filter(|_| is_snapshot && accept.addressed(from, &envelope)) else {
+    let mark = decode_snapshot_position(envelope.message.get_snapshot());
+    let Some(mark) = mark.filter(|_| is_snapshot && accept.is_correctly_addressed(from, &envelope))
+    else {
         return Err(invalid("not a snapshot for this node"));
     };
     let disk = accept.host.disk();
@@ -153,31 +155,31 @@ async fn store(
         return Err(io::ErrorKind::StorageFull.into());
     }
     let conf = envelope.message.get_snapshot().get_metadata().get_conf_state();
-    let mut arriving = Arriving::new(envelope.group, mark, conf, len);
+    let mut verifier = StreamVerifier::new(envelope.group, mark, conf, len);
     let target = path(envelope.group, mark.index);
-    let name = tmp.insert(format!("{target}.{number}.recv")).clone();
+    let name = tmp.insert(format!("{target}.{connection_id}.recv")).clone();
     let file = disk.open(&name, OpenMode::Fresh).await?;
-    let mut got = 0;
-    while got < len {
-        let piece = next(clock.within(stall, rx.recv()).await)?;
-        got += piece.len();
-        if got > len {
+    let mut received = 0;
+    while received < len {
+        let piece = require_frame(clock.within(stall, rx.recv()).await)?;
+        received += piece.len();
+        if received > len {
             return Err(invalid("received more bytes than announced"));
         }
-        arriving.push(&piece).map_err(|why| match why {
-            FOREIGN => foreign(format!("the snapshot sent by n{from}")),
+        verifier.push(&piece).map_err(|why| match why {
+            UNKNOWN_FORMAT => foreign(format!("the snapshot sent by n{from}")),
             why => invalid(why),
         })?;
         file.append(SNAPSHOT, piece).await?;
     }
-    arriving.finish().map_err(invalid)?;
-    accept.claim(envelope.group, mark.index, len)?;
+    verifier.finish().map_err(invalid)?;
+    accept.reserve_restore_memory(envelope.group, mark.index, len)?;
     file.sync(SNAPSHOT).await?;
     disk.rename(&name, &target).await?;
     disk.sync_dir().await?;
     Ok(Input::Message(envelope))
 }
 
-fn next(frame: Option<io::Result<Option<Chunks>>>) -> io::Result<Chunks> {
+fn require_frame(frame: Option<io::Result<Option<Chunks>>>) -> io::Result<Chunks> {
     frame.ok_or(io::ErrorKind::TimedOut)??.ok_or(io::ErrorKind::UnexpectedEof.into())
 }

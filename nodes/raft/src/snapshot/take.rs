@@ -22,11 +22,11 @@ use raft::eraftpb::ConfState;
 use tokio::sync::Notify;
 
 use super::file::{Image, encode, path};
-use super::read::{Link, rests_on};
+use super::read::{SnapshotFile, chain_indices};
 use crate::apply::{Replica, SharedReplica};
 use crate::driver::Input;
 use crate::event::RaftEvent;
-use crate::log::Mark;
+use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
 use crate::plants::Plants;
 use crate::rope::Reader;
@@ -34,12 +34,12 @@ use crate::rope::Reader;
 const SNAPSHOT: Class = Class("snapshot");
 /// Large files are written in chunks of this size, so that other writers can use the device in
 /// between.
-const PIECE: u64 = 4 << 20;
+const CHUNK_BYTES: u64 = 4 << 20;
 /// The buffer size for a streamed snapshot, and the initial buffer size for a `whole` one.
 pub(crate) const BUFFER: u64 = 64 << 10;
 
 /// A request to the snapshot task.
-pub(crate) enum TakeJob {
+pub(crate) enum SnapshotJob {
     /// Take a snapshot of this group now.
     Take { group: u32 },
     /// Remove the group's snapshots before index `before`.
@@ -48,9 +48,9 @@ pub(crate) enum TakeJob {
 
 /// A snapshot whose file is durable under its final name.
 #[derive(Debug)]
-pub(crate) struct Taken {
+pub(crate) struct CompletedSnapshot {
     pub(crate) group: u32,
-    pub(crate) mark: Mark,
+    pub(crate) mark: LogPosition,
     /// The membership at `mark`.
     pub(crate) conf: ConfState,
     pub(crate) bytes: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Taken {
 }
 
 /// The snapshot task.
-pub(crate) struct Taker {
+pub(crate) struct Snapshotter {
     pub(crate) host: Host,
     pub(crate) plants: Plants,
     pub(crate) thread: Thread,
@@ -71,26 +71,26 @@ pub(crate) struct Taker {
     pub(crate) incremental: bool,
     pub(crate) chained: bool,
     /// Whether a full garbage collection follows each successful snapshot.
-    pub(crate) collects: bool,
+    pub(crate) gc_after_snapshot: bool,
     /// Notified whenever a snapshot is written or fails.
     pub(crate) written: Arc<Notify>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
-    pub(crate) jobs: Mailbox<TakeJob>,
+    pub(crate) jobs: Mailbox<SnapshotJob>,
     pub(crate) inbox: Mailbox<Input>,
 }
 
-impl Taker {
+impl Snapshotter {
     /// Processes jobs until the mailbox is closed.
     pub(crate) async fn run(self) {
-        let mut round = Vec::new();
-        while self.jobs.take(&mut round).await {
-            for job in round.drain(..) {
+        let mut batch = Vec::new();
+        while self.jobs.take(&mut batch).await {
+            for job in batch.drain(..) {
                 match job {
-                    TakeJob::Take { group } => {
+                    SnapshotJob::Take { group } => {
                         let input = self.attempt(group).await;
                         let _ = self.inbox.push(input);
                     }
-                    TakeJob::Clean { group, before } => self.clean(group, before).await,
+                    SnapshotJob::Clean { group, before } => self.clean(group, before).await,
                 }
             }
         }
@@ -98,7 +98,7 @@ impl Taker {
 
     async fn attempt(&self, group: u32) -> Input {
         let outcome = self.take(group).await;
-        if self.collects && outcome.is_ok() {
+        if self.gc_after_snapshot && outcome.is_ok() {
             self.host.memory().collect().await;
         }
         self.replicas[&group].lock().writing = false;
@@ -106,24 +106,24 @@ impl Taker {
         match outcome {
             Ok(taken) => Input::SnapshotTaken(taken),
             Err(error) => {
-                self.host.emit(RaftEvent::SnapshotFailed { group, why: reason(&error) });
+                self.host.emit(RaftEvent::SnapshotFailed { group, why: failure_code(&error) });
                 Input::SnapshotFailed { group }
             }
         }
     }
 
-    async fn take(&self, group: u32) -> io::Result<Taken> {
+    async fn take(&self, group: u32) -> io::Result<CompletedSnapshot> {
         let replica = &self.replicas[&group];
         let started = self.host.now();
-        let (index, bytes, kind, rests) = {
+        let (index, bytes, kind, is_delta) = {
             let replica = replica.lock();
             let delta = self.delta(&replica);
-            let rests = delta.is_some();
+            let is_delta = delta.is_some();
             let bytes = delta.map_or_else(|| replica.machine.size(), |(_, d)| d.data().len());
-            (replica.mark.index, bytes, replica.machine.serializing(), rests)
+            (replica.position.index, bytes, replica.machine.serializing(), is_delta)
         };
         self.host.emit(RaftEvent::SnapshotStarted { group, index, bytes });
-        let gathering = if rests { None } else { replica.lock().machine.gather() };
+        let gathering = if is_delta { None } else { replica.lock().machine.gather() };
         if let Some(gathering) = gathering {
             gathering.await?;
         }
@@ -141,22 +141,22 @@ impl Taker {
             let delta = if captured.is_none() { self.delta(&replica) } else { None };
             let whole = || captured.unwrap_or_else(|| replica.machine.snapshot());
             let (since, image) = delta.unwrap_or_else(|| (0, whole()));
-            let mark = replica.mark;
+            let mark = replica.position;
             let conf = replica.conf.clone();
             (mark, since, encode(group, mark, &conf, (since, &image)), conf)
         };
         let (mark, since, rope, conf) = self.thread.run(work, capture).await;
         let bytes = rope.len();
         let serialized = self.host.now();
-        let _image = self.buffer(bytes)?;
+        let _image = self.reserve_buffer(bytes)?;
         let target = path(group, mark.index);
         let tmp = format!("{target}.tmp");
         if let Err(error) = self.store(&rope, &tmp, &target).await {
             let _ = self.host.disk().remove(&tmp).await;
             return Err(error);
         }
-        replica.lock().linked(since, Link { index: mark.index, bytes });
-        Ok(Taken { group, mark, conf, bytes, started, serialized })
+        replica.lock().record_snapshot_file(since, SnapshotFile { index: mark.index, bytes });
+        Ok(CompletedSnapshot { group, mark, conf, bytes, started, serialized })
     }
 
     /// Returns the index of the newest snapshot and the changes since then, or `None` if the next
@@ -164,17 +164,17 @@ impl Taker {
     fn delta(&self, replica: &Replica) -> Option<(u64, Image)> {
         let (base, deltas) = replica.links.split_first().filter(|_| self.incremental)?;
         let since = deltas.last().unwrap_or(base).index;
-        let heavy = deltas.iter().map(|link| link.bytes).sum::<u64>() > base.bytes;
-        if heavy || since >= replica.mark.index {
+        let deltas_exceed_base = deltas.iter().map(|link| link.bytes).sum::<u64>() > base.bytes;
+        if deltas_exceed_base || since >= replica.position.index {
             return None;
         }
         Some((since, replica.machine.delta(since)?))
     }
 
     /// Reserves the memory needed to write an image of `bytes` bytes.
-    fn buffer(&self, bytes: u64) -> io::Result<Reservation> {
+    fn reserve_buffer(&self, bytes: u64) -> io::Result<Reservation> {
         let memory = self.host.memory();
-        if self.whole { serialised(&memory, bytes) } else { memory.claim(IMAGE, BUFFER) }
+        if self.whole { reserve_whole_image(&memory, bytes) } else { memory.claim(IMAGE, BUFFER) }
     }
 
     /// Writes and fsyncs `tmp`, renames it to `target` and fsyncs the directory.
@@ -183,8 +183,9 @@ impl Taker {
         let file = disk.open(tmp, OpenMode::Fresh).await?;
         let mut reader = Reader::new(rope);
         while reader.left() > 0 {
-            let piece =
-                reader.rope(PIECE.min(reader.left())).expect("bounded by the remaining length");
+            let piece = reader
+                .rope(CHUNK_BYTES.min(reader.left()))
+                .expect("bounded by the remaining length");
             file.append(SNAPSHOT, piece).await?;
         }
         if !self.plants.compact_before_snapshot_durable {
@@ -202,10 +203,10 @@ impl Taker {
         let names = disk.list(&prefix).await.unwrap_or_default();
         if self.chained && !self.plants.delta_base_forgotten {
             // The oldest retained snapshot may be based on earlier ones.
-            let stays = names.iter().find(|n| **n >= oldest && !n.contains('.'));
-            let index = stays.and_then(|n| n.strip_prefix(&prefix)?.parse().ok());
+            let oldest_retained = names.iter().find(|n| **n >= oldest && !n.contains('.'));
+            let index = oldest_retained.and_then(|n| n.strip_prefix(&prefix)?.parse().ok());
             let Some(index) = index else { return };
-            let Ok(chain) = rests_on(&disk, group, index).await else { return };
+            let Ok(chain) = chain_indices(&disk, group, index).await else { return };
             oldest = path(group, chain[0]);
         }
         for name in names.iter().filter(|n| **n < oldest && !n.contains('.')) {
@@ -218,7 +219,7 @@ impl Taker {
 const IMAGE: &str = "snapshot_image";
 
 /// Reserves memory for an image built as one object, including the intermediate buffers.
-fn serialised(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
+fn reserve_whole_image(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
     let mut buffer = memory.claim(IMAGE, BUFFER)?;
     while buffer.bytes() < bytes {
         // The old buffer is freed only after the new one is allocated.
@@ -228,7 +229,7 @@ fn serialised(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
 }
 
 /// Maps an error to the `why` code of the `SnapshotFailed` event.
-fn reason(error: &io::Error) -> u64 {
+fn failure_code(error: &io::Error) -> u64 {
     match error.kind() {
         io::ErrorKind::OutOfMemory => 1,
         _ if is_full(error) => 2,
@@ -245,11 +246,11 @@ mod tests {
     use host::Mutex;
     use proptest::prelude::*;
     use std::sync::Arc;
-    use test_machine::{TestMachine, at_once};
+    use test_machine::{TestMachine, poll_once};
 
-    struct Still;
+    struct ConstantState;
 
-    impl StateMachine for Still {
+    impl StateMachine for ConstantState {
         fn apply(&mut self, _: u64, _: u64, _: &Bytes, _: &Bytes) -> Bytes {
             Bytes::new()
         }
@@ -269,17 +270,17 @@ mod tests {
         }
     }
 
-    fn taker(machine: &TestMachine) -> Taker {
+    fn snapshotter(machine: &TestMachine) -> Snapshotter {
         let host = machine.host();
-        let mark = Mark { index: 7, term: 1, chain: 3 };
+        let mark = LogPosition { index: 7, term: 1, chain: 3 };
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        let mut replica = Replica::new(Box::new(Still), mark, conf, 100);
+        let mut replica = Replica::new(Box::new(ConstantState), mark, conf, 100);
         assert!(replica.begin_snapshot() && !replica.begin_snapshot());
-        Taker {
+        Snapshotter {
             whole: false,
             incremental: false,
             chained: false,
-            collects: false,
+            gc_after_snapshot: false,
             written: Arc::default(),
             plants: Plants::default(),
             thread: host.thread("snapshot"),
@@ -295,7 +296,7 @@ mod tests {
         let mut taken = 0;
         for budget in 0..12 {
             let machine = TestMachine::new().with_budget(budget);
-            if at_once(taker(&machine).take(1)).is_some() {
+            if poll_once(snapshotter(&machine).take(1)).is_some() {
                 taken += 1;
                 let file = machine
                     .after(true)
@@ -311,12 +312,12 @@ mod tests {
     #[test]
     fn full_disk_leaves_no_file_and_snapshot_is_retried_soon() {
         let machine = TestMachine::new().with_room(900, 0);
-        let taker = taker(&machine);
-        let error = at_once(taker.take(1)).unwrap().unwrap_err();
+        let snapshotter = snapshotter(&machine);
+        let error = poll_once(snapshotter.take(1)).unwrap().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert!(machine.files().is_empty());
-        let mut replica = taker.replicas[&1].lock();
-        replica.try_again(50);
+        let mut replica = snapshotter.replicas[&1].lock();
+        replica.schedule_snapshot_retry(50);
         assert_eq!((replica.snapshotting, replica.next_snapshot), (false, 12));
     }
 
@@ -325,29 +326,31 @@ mod tests {
         let claimed = |machine: &TestMachine| machine.memory_used();
         let bytes = 300_000;
         let machine = TestMachine::new();
-        let mut taker = taker(&machine);
-        drop(taker.buffer(bytes).unwrap());
+        let mut snapshotter = snapshotter(&machine);
+        drop(snapshotter.reserve_buffer(bytes).unwrap());
         assert_eq!(claimed(&machine), (0, BUFFER, 0));
-        taker.whole = true;
-        let image = taker.buffer(bytes).unwrap();
+        snapshotter.whole = true;
+        let image = snapshotter.reserve_buffer(bytes).unwrap();
         // Buffers of 64, 128, 256 and 512 KiB. The last coexists with its predecessor, then with
         // the image.
         assert_eq!(claimed(&machine), (bytes, (512 << 10) + bytes, 0));
         drop(image);
         for (largest, fits) in [(BUFFER, false), (bytes, false), (512 << 10, true)] {
             let machine = TestMachine::new().with_largest(largest);
-            let taker = Taker { whole: true, ..self::taker(&machine) };
-            assert_eq!(taker.buffer(bytes).is_ok(), fits, "{largest}");
+            let snapshotter = Snapshotter { whole: true, ..self::snapshotter(&machine) };
+            assert_eq!(snapshotter.reserve_buffer(bytes).is_ok(), fits, "{largest}");
             assert_eq!(claimed(&machine).0, 0, "all memory is released");
         }
     }
 
     #[test]
     fn snapshot_reports_out_of_memory_and_gc_follows_success() {
-        for (largest, word) in [(BUFFER - 1, "snapshot_failed"), (BUFFER, "snapshot_started")] {
+        for (largest, last_event) in [(BUFFER - 1, "snapshot_failed"), (BUFFER, "snapshot_started")]
+        {
             let machine = TestMachine::new().with_largest(largest);
-            let taker = Taker { whole: true, collects: true, ..taker(&machine) };
-            let input = at_once(taker.attempt(1)).unwrap();
+            let snapshotter =
+                Snapshotter { whole: true, gc_after_snapshot: true, ..snapshotter(&machine) };
+            let input = poll_once(snapshotter.attempt(1)).unwrap();
             assert_eq!(matches!(input, Input::SnapshotTaken(_)), largest == BUFFER);
             assert_eq!(
                 machine.files().len() as u64,
@@ -355,10 +358,10 @@ mod tests {
                 "one collection per snapshot"
             );
             assert_eq!(
-                (machine.memory_used().0, machine.words().pop().unwrap().as_str()),
-                (0, word)
+                (machine.memory_used().0, machine.event_names().pop().unwrap().as_str()),
+                (0, last_event)
             );
-            assert!(!taker.replicas[&1].lock().writing);
+            assert!(!snapshotter.replicas[&1].lock().writing);
         }
     }
 
@@ -407,32 +410,36 @@ mod tests {
         }
     }
 
-    fn chaining(machine: &TestMachine) -> (Taker, Keys) {
+    fn incremental_snapshotter(machine: &TestMachine) -> (Snapshotter, Keys) {
         let keys = Keys::default();
-        let taker = Taker { incremental: true, chained: true, ..taker(machine) };
+        let snapshotter = Snapshotter { incremental: true, chained: true, ..snapshotter(machine) };
         {
-            let mut replica = taker.replicas[&1].lock();
-            (replica.machine, replica.mark) = (Box::new(keys.clone()), Mark::START);
+            let mut replica = snapshotter.replicas[&1].lock();
+            (replica.machine, replica.position) = (Box::new(keys.clone()), LogPosition::START);
         }
-        (taker, keys)
+        (snapshotter, keys)
     }
 
     /// Applies one entry per key, then takes a snapshot as if the log recorded it.
-    fn round(taker: &Taker, keys: &[u8], value: u8) -> Option<Mark> {
+    fn apply_and_snapshot(
+        snapshotter: &Snapshotter,
+        keys: &[u8],
+        value: u8,
+    ) -> Option<LogPosition> {
         {
-            let mut replica = taker.replicas[&1].lock();
+            let mut replica = snapshotter.replicas[&1].lock();
             for key in keys {
-                let index = replica.mark.index + 1;
+                let index = replica.position.index + 1;
                 replica.machine.apply(index, 1, &vec![*key].into(), &vec![value].into());
-                replica.mark = Mark { index, term: 1, chain: index };
+                replica.position = LogPosition { index, term: 1, chain: index };
             }
         }
-        at_once(taker.take(1)).map(|taken| taken.unwrap().mark)
+        poll_once(snapshotter.take(1)).map(|taken| taken.unwrap().mark)
     }
 
-    fn comes_to(machine: &TestMachine, mark: Mark) -> io::Result<BTreeMap<u8, (u64, u8)>> {
+    fn load_state(machine: &TestMachine, mark: LogPosition) -> io::Result<BTreeMap<u8, (u64, u8)>> {
         let mut keys = Keys::default();
-        at_once(read(&machine.host(), 1, mark))
+        poll_once(read(&machine.host(), 1, mark))
             .expect("completes without blocking")?
             .restore(&mut keys)?;
         Ok(keys.0.lock().clone())
@@ -441,13 +448,15 @@ mod tests {
     #[test]
     fn snapshots_are_deltas_until_they_exceed_the_full_size() {
         let machine = TestMachine::new();
-        let (taker, keys) = chaining(&machine);
+        let (snapshotter, keys) = incremental_snapshotter(&machine);
         let all: Vec<u8> = (0..60).collect();
         let mut files = Vec::new();
         for value in 0..9 {
-            let mark = round(&taker, if value == 0 { &all } else { &all[..6] }, value).unwrap();
-            assert_eq!(comes_to(&machine, mark).unwrap(), *keys.0.lock());
-            at_once(taker.clean(1, mark.index)).unwrap();
+            let mark =
+                apply_and_snapshot(&snapshotter, if value == 0 { &all } else { &all[..6] }, value)
+                    .unwrap();
+            assert_eq!(load_state(&machine, mark).unwrap(), *keys.0.lock());
+            poll_once(snapshotter.clean(1, mark.index)).unwrap();
             files.push(machine.files().len());
         }
         // The full snapshot is 704 bytes, and each delta 164.
@@ -457,20 +466,21 @@ mod tests {
     #[test]
     fn chain_with_torn_or_missing_file_is_rejected() {
         let machine = TestMachine::new();
-        let taker = chaining(&machine).0;
-        let marks = [0, 1, 2].map(|value| round(&taker, &[value, 9], value).unwrap());
+        let snapshotter = incremental_snapshotter(&machine).0;
+        let marks =
+            [0, 1, 2].map(|value| apply_and_snapshot(&snapshotter, &[value, 9], value).unwrap());
         assert_eq!(machine.files().len(), 3);
-        assert!(comes_to(&machine, marks[2]).is_ok());
-        let wrong = Mark { chain: 77, ..marks[2] };
-        assert_eq!(comes_to(&machine, wrong).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert!(load_state(&machine, marks[2]).is_ok());
+        let wrong = LogPosition { chain: 77, ..marks[2] };
+        assert_eq!(load_state(&machine, wrong).unwrap_err().kind(), io::ErrorKind::InvalidData);
         for (name, bytes) in machine.files() {
             for damage in [Some(bytes.len() - 1), Some(bytes.len() / 2), None] {
                 let machine = machine.after(false);
                 match damage {
                     Some(len) => machine.put(&name, &bytes[..len]),
-                    None => drop(at_once(machine.host().disk().remove(&name)).unwrap()),
+                    None => drop(poll_once(machine.host().disk().remove(&name)).unwrap()),
                 }
-                let error = comes_to(&machine, marks[2]).unwrap_err();
+                let error = load_state(&machine, marks[2]).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{name}: {error}");
             }
         }
@@ -484,17 +494,17 @@ mod tests {
             power_loss in any::<bool>(),
         ) {
             let machine = TestMachine::new().with_budget(budget);
-            let (taker, keys) = chaining(&machine);
+            let (snapshotter, keys) = incremental_snapshotter(&machine);
             let mut marked = None;
             for (round, value) in rounds {
-                let Some(mark) = self::round(&taker, &round, value) else { break };
+                let Some(mark) = self::apply_and_snapshot(&snapshotter, &round, value) else { break };
                 marked = Some((mark, keys.0.lock().clone()));
-                if at_once(taker.clean(1, mark.index)).is_none() {
+                if poll_once(snapshotter.clean(1, mark.index)).is_none() {
                     break;
                 }
             }
             if let Some((mark, state)) = marked {
-                prop_assert_eq!(comes_to(&machine.after(power_loss), mark).unwrap(), state);
+                prop_assert_eq!(load_state(&machine.after(power_loss), mark).unwrap(), state);
             }
         }
     }

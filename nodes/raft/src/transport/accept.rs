@@ -14,9 +14,9 @@ use std::time::Duration;
 use host::{Chunks, Class, Conn, Host, Listener, Mutex, Receiver, Sender, Task, Thread};
 use raft::eraftpb::MessageType;
 
-use super::codec::{Envelope, Garbage, Sums, decode};
+use super::codec::{ChecksumMode, Envelope, InvalidFrame, decode};
 use super::{Purpose, read_hello};
-use crate::apply::{SharedReplica, restoring};
+use crate::apply::{SharedReplica, reserve_restore_memory};
 use crate::config::{Config, SnapshotForm};
 use crate::driver::Input;
 use crate::event::RaftEvent;
@@ -24,12 +24,12 @@ use crate::mailbox::Mailbox;
 use crate::snapshot::stream;
 
 /// How long to wait for the hello on a new connection.
-const HELLO_WITHIN: Duration = Duration::from_secs(5);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The shared state of the receiving side.
-pub(crate) struct Accept {
+pub(crate) struct Acceptor {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
     pub(crate) me: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Accept {
     /// The ids of all groups, sorted.
     pub(crate) groups: Vec<u32>,
     /// Whether frame checksums are verified.
-    pub(crate) sums: Sums,
+    pub(crate) checksums: ChecksumMode,
     pub(crate) config: Config,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     pub(crate) inbox: Mailbox<Input>,
@@ -49,34 +49,40 @@ pub(crate) struct Accept {
     pub(crate) current: Mutex<BTreeMap<u64, u64>>,
 }
 
-impl Accept {
+impl Acceptor {
     /// Makes this the peer's current connection and closes the previous one. Returns `false` if the
     /// peer already has a newer connection.
-    fn replaces(&self, from: u64, number: u64) -> bool {
+    fn make_current(&self, from: u64, connection_id: u64) -> bool {
         let mut current = self.current.lock();
-        let before = current.get(&from).copied();
-        if before.is_some_and(|before| before > number) {
+        let previous = current.get(&from).copied();
+        if previous.is_some_and(|previous| previous > connection_id) {
             return false;
         }
-        current.insert(from, number);
+        current.insert(from, connection_id);
         drop(current);
-        if let Some(task) = before.and_then(|before| self.connections.lock().remove(&before)) {
+        if let Some(task) = previous.and_then(|previous| self.connections.lock().remove(&previous))
+        {
             task.cancel();
         }
         true
     }
 
     /// Reserves the memory that a peer's snapshot needs until it is restored.
-    pub(crate) fn claim(&self, group: u32, index: u64, bytes: u64) -> io::Result<()> {
+    pub(crate) fn reserve_restore_memory(
+        &self,
+        group: u32,
+        index: u64,
+        bytes: u64,
+    ) -> io::Result<()> {
         if self.config.restore_form == SnapshotForm::Whole {
-            let claim = restoring(&self.host, (group, index), bytes)?;
-            self.replicas[&group].lock().piece = Some(claim);
+            let claim = reserve_restore_memory(&self.host, (group, index), bytes)?;
+            self.replicas[&group].lock().restore_memory = Some(claim);
         }
         Ok(())
     }
 
     /// Closes all connections.
-    pub(crate) fn end(&self) {
+    pub(crate) fn close_all(&self) {
         let tasks = std::mem::take(&mut *self.connections.lock());
         tasks.into_values().for_each(Task::cancel);
     }
@@ -97,11 +103,11 @@ impl Accept {
                 | MsgRequestPreVoteResponse
                 | MsgTimeoutNow
         );
-        expected && self.addressed(from, envelope)
+        expected && self.is_correctly_addressed(from, envelope)
     }
 
     /// Whether the message is from peer `from`, to this node, and for an existing group.
-    pub(crate) fn addressed(&self, from: u64, envelope: &Envelope) -> bool {
+    pub(crate) fn is_correctly_addressed(&self, from: u64, envelope: &Envelope) -> bool {
         let message = &envelope.message;
         message.from == from
             && message.to == self.me
@@ -111,47 +117,55 @@ impl Accept {
 }
 
 /// Accepts connections until cancelled.
-pub(crate) async fn run(accept: Arc<Accept>, listener: Listener) {
+pub(crate) async fn run(acceptor: Arc<Acceptor>, listener: Listener) {
     let mut count = 0u64;
     loop {
         match listener.accept().await {
             Ok(conn) => {
                 count += 1;
-                let task = serve(accept.clone(), conn, count);
-                let task = accept.thread.spawn("raft_receive", task);
-                accept.connections.lock().insert(count, task);
+                let task = serve(acceptor.clone(), conn, count);
+                let task = acceptor.thread.spawn("raft_receive", task);
+                acceptor.connections.lock().insert(count, task);
             }
-            Err(_) => accept.host.clock().sleep(ACCEPT_PAUSE).await,
+            Err(_) => acceptor.host.clock().sleep(ACCEPT_PAUSE).await,
         }
     }
 }
 
-async fn serve(accept: Arc<Accept>, conn: Conn, number: u64) {
+async fn serve(acceptor: Arc<Acceptor>, conn: Conn, connection_id: u64) {
     let (tx, mut rx) = conn.split();
-    let first = accept.host.clock().within(HELLO_WITHIN, rx.recv()).await;
+    let first = acceptor.host.clock().within(HELLO_TIMEOUT, rx.recv()).await;
     let hello = match first {
-        Some(Ok(Some(frame))) => read_hello(&frame, accept.cluster),
+        Some(Ok(Some(frame))) => read_hello(&frame, acceptor.cluster),
         _ => None,
     };
-    match hello.filter(|(_, from)| accept.peers.contains(from)) {
-        Some((Purpose::Snapshot, from)) => stream::receive(&accept, from, number, tx, rx).await,
-        Some((_, from)) if !accept.replaces(from, number) => tx.abort(),
+    match hello.filter(|(_, from)| acceptor.peers.contains(from)) {
+        Some((Purpose::Snapshot, from)) => {
+            stream::receive(&acceptor, from, connection_id, tx, rx).await
+        }
+        Some((_, from)) if !acceptor.make_current(from, connection_id) => tx.abort(),
         Some((purpose, from)) => {
-            receive(&accept, purpose, from, tx, rx).await;
-            accept.current.lock().retain(|_, current| *current != number);
+            receive(&acceptor, purpose, from, tx, rx).await;
+            acceptor.current.lock().retain(|_, current| *current != connection_id);
         }
         None => tx.abort(),
     }
-    accept.connections.lock().remove(&number);
+    acceptor.connections.lock().remove(&connection_id);
 }
 
-async fn receive(accept: &Accept, purpose: Purpose, from: u64, mut tx: Sender, mut rx: Receiver) {
-    let mut turn = Vec::new();
+async fn receive(
+    acceptor: &Acceptor,
+    purpose: Purpose,
+    from: u64,
+    mut tx: Sender,
+    mut rx: Receiver,
+) {
+    let mut inputs = Vec::new();
     while let Ok(Some(frame)) = rx.recv().await {
-        let limit = accept.config.body_limit.0;
+        let limit = acceptor.config.body_limit.0;
         if limit > 0 && frame.len() > limit {
             let event = RaftEvent::BodyRefused { group: 0, from, bytes: frame.len() };
-            accept.host.emit(event);
+            acceptor.host.emit(event);
             tx.abort();
             return;
         }
@@ -161,11 +175,11 @@ async fn receive(accept: &Accept, purpose: Purpose, from: u64, mut tx: Sender, m
             }
             _ => (None, frame),
         };
-        if take(accept, from, &frame, &mut turn).is_err() {
+        if decode_frame(acceptor, from, &frame, &mut inputs).is_err() {
             tx.abort();
             return;
         }
-        if !accept.inbox.push_all(&mut turn) {
+        if !acceptor.inbox.push_all(&mut inputs) {
             return;
         }
         if let Some(seq) = seq
@@ -177,15 +191,21 @@ async fn receive(accept: &Accept, purpose: Purpose, from: u64, mut tx: Sender, m
 }
 
 /// Decodes a frame into `inputs`. If any message is invalid, discards them all.
-fn take(accept: &Accept, from: u64, frame: &Chunks, turn: &mut Vec<Input>) -> Result<(), Garbage> {
-    let mut honest = true;
-    let outcome = decode(frame, accept.sums, |envelope| {
-        honest &= accept.accepts(from, &envelope);
-        turn.push(Input::Message(envelope));
+fn decode_frame(
+    acceptor: &Acceptor,
+    from: u64,
+    frame: &Chunks,
+    inputs: &mut Vec<Input>,
+) -> Result<(), InvalidFrame> {
+    let mut all_valid = true;
+    let outcome = decode(frame, acceptor.checksums, |envelope| {
+        all_valid &= acceptor.accepts(from, &envelope);
+        inputs.push(Input::Message(envelope));
     });
-    let outcome = outcome.and(if honest { Ok(()) } else { Err(Garbage("not for this node")) });
+    let outcome =
+        outcome.and(if all_valid { Ok(()) } else { Err(InvalidFrame("not for this node")) });
     if outcome.is_err() {
-        turn.clear();
+        inputs.clear();
     }
     outcome
 }
@@ -196,17 +216,17 @@ mod tests {
     use crate::transport::codec::encode;
     use host::unit::Size;
     use raft::eraftpb::Message;
-    use test_machine::{TestMachine, at_once};
+    use test_machine::{TestMachine, poll_once};
 
-    fn accept(host: &Host, body_limit: u64) -> Accept {
-        Accept {
+    fn acceptor(host: &Host, body_limit: u64) -> Acceptor {
+        Acceptor {
             host: host.clone(),
             thread: host.thread("raft"),
             me: 1,
             cluster: 7,
             peers: vec![2],
             groups: vec![1],
-            sums: Sums::Compared,
+            checksums: ChecksumMode::Verify,
             config: Config { body_limit: Size(body_limit), ..Config::default() },
             replicas: BTreeMap::new(),
             inbox: Mailbox::new(),
@@ -225,15 +245,16 @@ mod tests {
         for (limit, taken) in [(0, 2), (len - 1, 0), (len, 2), (len + 1, 2)] {
             let machine = TestMachine::new();
             machine.receives(&[&frame, &frame]);
-            let accept = accept(&machine.host(), limit);
+            let acceptor = acceptor(&machine.host(), limit);
             let net = machine.host().net();
             let addr = host::Addr("n2".to_string());
-            let conn = at_once(net.dial(&addr, Duration::ZERO, host::Style::Stream));
+            let conn = poll_once(net.dial(&addr, Duration::ZERO, host::Style::Stream));
             let (tx, rx) = conn.expect("completes without blocking").expect("connected").split();
-            let ended = at_once(receive(&accept, Purpose::Stream, 2, tx, rx)).is_some();
-            assert_eq!((ended, accept.inbox.take_now().len()), (taken == 0, taken), "{limit}");
-            let said: &[&str] = if taken == 0 { &["body_refused", "aborted"] } else { &[] };
-            assert_eq!(machine.words(), said);
+            let ended = poll_once(receive(&acceptor, Purpose::Stream, 2, tx, rx)).is_some();
+            assert_eq!((ended, acceptor.inbox.take_now().len()), (taken == 0, taken), "{limit}");
+            let expected_events: &[&str] =
+                if taken == 0 { &["body_refused", "aborted"] } else { &[] };
+            assert_eq!(machine.event_names(), expected_events);
         }
     }
 }

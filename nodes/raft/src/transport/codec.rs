@@ -16,8 +16,8 @@ use host::{Chunks, Class};
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::proto;
-use crate::chain::{ENVELOPE, body_crc};
-use crate::members::{is_change, read};
+use crate::chain::{CRC_PREFIX_LEN, body_crc};
+use crate::members::{decode_change, is_change};
 use crate::rope::{Numbers, Reader};
 use crate::wal::codec::MAX_CONTEXT;
 
@@ -25,15 +25,15 @@ use crate::wal::codec::MAX_CONTEXT;
 pub(crate) const MAX_BODY: usize = 32 << 20;
 const MAX_MESSAGES: u32 = 65_536;
 /// Length, count and crc32.
-const HEAD: usize = 12;
+const PREFIX_LEN: usize = 12;
 
 /// Whether the checksums of a received frame are verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sums {
+pub(crate) enum ChecksumMode {
     /// Checksums are verified.
-    Compared,
+    Verify,
     /// Checksums are ignored (an injected bug).
-    Ignored,
+    Ignore,
 }
 
 /// A Raft message with its group id.
@@ -58,17 +58,17 @@ pub(crate) struct Frame {
 /// least one message.
 pub(crate) fn encode(
     messages: &mut impl Iterator<Item = Envelope>,
-    more: impl Fn(u64) -> bool,
+    has_room: impl Fn(u64) -> bool,
 ) -> Frame {
     let mut flat = Vec::with_capacity(128);
-    flat.put_bytes(0, HEAD);
+    flat.put_bytes(0, PREFIX_LEN);
     let mut bodies = Vec::new();
     let mut count = 0u32;
     let mut bytes = 0u64;
     let mut class = None;
-    while count == 0 || (count < MAX_MESSAGES && more(bytes)) {
+    while count == 0 || (count < MAX_MESSAGES && has_room(bytes)) {
         let Some(envelope) = messages.next() else { break };
-        class = Some(merge(class, class_of(&envelope.message)));
+        class = Some(merge_class(class, class_of(&envelope.message)));
         bytes += 64 + body_bytes(&envelope.message);
         put(&mut flat, &mut bodies, envelope);
         count += 1;
@@ -76,15 +76,15 @@ pub(crate) fn encode(
     let len = u32::try_from(flat.len()).expect("headers are bounded by the count of messages");
     flat[..4].copy_from_slice(&len.to_le_bytes());
     flat[4..8].copy_from_slice(&count.to_le_bytes());
-    let sum = header_sum(&flat[..8], &flat[HEAD..]);
-    flat[8..HEAD].copy_from_slice(&sum.to_le_bytes());
+    let sum = header_crc(&flat[..8], &flat[PREFIX_LEN..]);
+    flat[8..PREFIX_LEN].copy_from_slice(&sum.to_le_bytes());
     let mut data = Chunks::from(flat);
     bodies.into_iter().for_each(|body| data.push(body));
     Frame { class: class.unwrap_or(Class("raft")), data }
 }
 
 /// Returns the CRC-32 of a header, excluding the CRC field.
-fn header_sum(numbers: &[u8], messages: &[u8]) -> u32 {
+fn header_crc(numbers: &[u8], messages: &[u8]) -> u32 {
     let mut sum = crc32fast::Hasher::new();
     sum.update(numbers);
     sum.update(messages);
@@ -122,7 +122,7 @@ fn class_of(message: &Message) -> Class {
 
 /// Returns the class of a frame that has messages of both classes. `append` wins, because faults
 /// target appends.
-fn merge(a: Option<Class>, b: Class) -> Class {
+fn merge_class(a: Option<Class>, b: Class) -> Class {
     match a {
         Some(a) if b != Class("append") => a,
         _ => b,
@@ -131,92 +131,96 @@ fn merge(a: Option<Class>, b: Class) -> Class {
 
 /// The reason why a frame is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Garbage(pub(crate) &'static str);
+pub(crate) struct InvalidFrame(pub(crate) &'static str);
 
 /// Decodes a frame and calls `on_message` for each message.
 pub(crate) fn decode(
     frame: &Chunks,
-    sums: Sums,
-    mut each: impl FnMut(Envelope),
-) -> Result<(), Garbage> {
+    checksums: ChecksumMode,
+    mut on_message: impl FnMut(Envelope),
+) -> Result<(), InvalidFrame> {
     let mut reader = Reader::new(frame);
-    let head = reader.array::<HEAD>().ok_or(Garbage("no header"))?;
+    let head = reader.array::<PREFIX_LEN>().ok_or(InvalidFrame("no header"))?;
     let mut n = Numbers(&head);
-    let (len, count) = n.u32().zip(n.u32()).ok_or(Garbage("no header"))?;
+    let (len, count) = n.u32().zip(n.u32()).ok_or(InvalidFrame("no header"))?;
     if count == 0 || count > MAX_MESSAGES {
-        return Err(Garbage("invalid message count"));
+        return Err(InvalidFrame("invalid message count"));
     }
-    let len = u64::from(len).checked_sub(HEAD as u64);
-    let len = len.ok_or(Garbage("invalid header length"))?;
-    let header = reader.take(len).ok_or(Garbage("header extends past the end of the frame"))?;
-    if sums == Sums::Compared && n.u32() != Some(header_sum(&head[..8], &header)) {
-        return Err(Garbage("header checksum mismatch"));
+    let len = u64::from(len).checked_sub(PREFIX_LEN as u64);
+    let len = len.ok_or(InvalidFrame("invalid header length"))?;
+    let header =
+        reader.take(len).ok_or(InvalidFrame("header extends past the end of the frame"))?;
+    if checksums == ChecksumMode::Verify && n.u32() != Some(header_crc(&head[..8], &header)) {
+        return Err(InvalidFrame("header checksum mismatch"));
     }
     let mut at = 0;
     for _ in 0..count {
         let mut n = Numbers(&header[at..]);
-        let (group, size) =
-            n.u32().zip(n.u32()).ok_or(Garbage("message extends past the end of the header"))?;
+        let (group, size) = n
+            .u32()
+            .zip(n.u32())
+            .ok_or(InvalidFrame("message extends past the end of the header"))?;
         at += 8;
         let end = at + size as usize;
-        let bytes =
-            n.bytes(size as usize).ok_or(Garbage("message extends past the end of the header"))?;
+        let bytes = n
+            .bytes(size as usize)
+            .ok_or(InvalidFrame("message extends past the end of the header"))?;
         let mut message = Message::default();
         if !proto::read(&header, bytes, &mut message) {
-            return Err(Garbage("invalid protobuf message"));
+            return Err(InvalidFrame("invalid protobuf message"));
         }
         at = end;
         for entry in message.entries.iter_mut() {
-            let body_len = n.u32().ok_or(Garbage("missing body length"))?;
+            let body_len = n.u32().ok_or(InvalidFrame("missing body length"))?;
             at += 4;
             if body_len as usize > MAX_BODY || !entry.data.is_empty() {
-                return Err(Garbage("body is too long or inside the header"));
+                return Err(InvalidFrame("body is too long or inside the header"));
             }
             entry.data = reader
                 .take(u64::from(body_len))
-                .ok_or(Garbage("body extends past the end of the frame"))?;
+                .ok_or(InvalidFrame("body extends past the end of the frame"))?;
         }
-        consecutive(&message)?;
-        message.entries.iter().try_for_each(|entry| readable(entry, sums))?;
-        each(Envelope { group, message });
+        check_consecutive(&message)?;
+        message.entries.iter().try_for_each(|entry| check_entry(entry, checksums))?;
+        on_message(Envelope { group, message });
     }
     if at != header.len() || reader.left() > 0 {
-        return Err(Garbage("trailing bytes after the last message"));
+        return Err(InvalidFrame("trailing bytes after the last message"));
     }
     Ok(())
 }
 
 /// Checks that the entries have consecutive indices starting at `message.index + 1`, and that their
 /// terms neither decrease nor exceed the message's term.
-fn consecutive(message: &Message) -> Result<(), Garbage> {
+fn check_consecutive(message: &Message) -> Result<(), InvalidFrame> {
     let mut index = message.index;
     let mut term = message.log_term;
     for entry in message.entries.iter() {
         if index.checked_add(1) != Some(entry.index) || entry.term < term {
-            return Err(Garbage("entry indices are not consecutive or terms decrease"));
+            return Err(InvalidFrame("entry indices are not consecutive or terms decrease"));
         }
         (index, term) = (entry.index, entry.term);
     }
     let future = !message.entries.is_empty() && term > message.term;
-    if future { Err(Garbage("entry term is higher than the message term")) } else { Ok(()) }
+    if future { Err(InvalidFrame("entry term is higher than the message term")) } else { Ok(()) }
 }
 
 /// Checks that the entry could be read back unchanged from the log.
-fn readable(entry: &Entry, sums: Sums) -> Result<(), Garbage> {
+fn check_entry(entry: &Entry, checksums: ChecksumMode) -> Result<(), InvalidFrame> {
     let context = entry.context.len();
-    if context > MAX_CONTEXT || (1..ENVELOPE).contains(&context) {
-        return Err(Garbage("entry context is too long or truncated"));
+    if context > MAX_CONTEXT || (1..CRC_PREFIX_LEN).contains(&context) {
+        return Err(InvalidFrame("entry context is too long or truncated"));
     }
-    if is_change(entry) && read(entry).is_none() {
-        return Err(Garbage("invalid membership change"));
+    if is_change(entry) && decode_change(entry).is_none() {
+        return Err(InvalidFrame("invalid membership change"));
     }
     if context == 0 && !entry.data.is_empty() {
-        return Err(Garbage("body has no checksum"));
+        return Err(InvalidFrame("body has no checksum"));
     }
     // This takes 23 us per MiB, a fraction of the cost of receiving the body. It keeps corruption
     // out of the log, where it would make every boot fail.
-    if sums == Sums::Compared && host::crc::of(&entry.data) != body_crc(entry) {
-        return Err(Garbage("body checksum mismatch"));
+    if checksums == ChecksumMode::Verify && host::crc::of(&entry.data) != body_crc(entry) {
+        return Err(InvalidFrame("body checksum mismatch"));
     }
     Ok(())
 }
@@ -239,7 +243,7 @@ pub(crate) fn decode_one(frame: &Chunks) -> Option<(Envelope, u64)> {
     let extra = Numbers(&frame.slice(0, 8).to_bytes()).u64()?;
     let mut found = None;
     let rest = frame.slice(8, frame.len() - 8);
-    decode(&rest, Sums::Compared, |envelope| found = Some(envelope)).ok()?;
+    decode(&rest, ChecksumMode::Verify, |envelope| found = Some(envelope)).ok()?;
     Some((found?, extra))
 }
 

@@ -15,7 +15,7 @@ fn append(group: u32, lens: &[usize]) -> Envelope {
             let mut e = Entry::default();
             (e.index, e.term) = (42 + i as u64, 7);
             e.data = vec![i as u8; *len].into();
-            e.context = crate::chain::seal(b"9", crc32fast::hash(&e.data));
+            e.context = crate::chain::prefix_crc(b"9", crc32fast::hash(&e.data));
             e
         })
         .collect();
@@ -30,9 +30,9 @@ fn heartbeat() -> Envelope {
     Envelope { group: 0, message }
 }
 
-fn all(frame: &Chunks) -> Result<Vec<Envelope>, Garbage> {
+fn decode_all(frame: &Chunks) -> Result<Vec<Envelope>, InvalidFrame> {
     let mut out = Vec::new();
-    decode(frame, Sums::Compared, |e| out.push(e)).map(|()| out)
+    decode(frame, ChecksumMode::Verify, |e| out.push(e)).map(|()| out)
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn bodies_are_shared_not_copied() {
     let sent = append(4, &[100_000]);
     let body = sent.message.entries[0].data.clone();
     let frame = encode(&mut Some(sent).into_iter(), |_| true);
-    let got = all(&frame.data).unwrap();
+    let got = decode_all(&frame.data).unwrap();
     assert_eq!(got[0].message.entries[0].data.as_ptr(), body.as_ptr());
 }
 
@@ -53,27 +53,27 @@ fn frame_with_any_append_has_append_class() {
 }
 
 /// Applies `change` to a valid append message and returns the result of decoding it.
-fn changed(change: impl FnOnce(&mut Message)) -> Result<(), Garbage> {
+fn decode_modified(change: impl FnOnce(&mut Message)) -> Result<(), InvalidFrame> {
     let mut envelope = append(1, &[10, 20, 30]);
     change(&mut envelope.message);
-    all(&encode(&mut Some(envelope).into_iter(), |_| true).data).map(drop)
+    decode_all(&encode(&mut Some(envelope).into_iter(), |_| true).data).map(drop)
 }
 
 #[test]
 fn entries_invalid_for_the_log_are_rejected() {
-    assert_eq!(changed(|_| {}), Ok(()));
-    assert!(changed(|m| m.entries[1].index += 1).is_err());
-    assert!(changed(|m| m.entries[2].index -= 1).is_err());
-    assert!(changed(|m| m.index -= 1).is_err());
-    assert!(changed(|m| m.log_term = 8).is_err());
-    assert!(changed(|m| m.entries[0].term = 6).is_ok());
-    assert!(changed(|m| m.entries[1].term = 6).is_err());
-    assert!(changed(|m| m.entries[2].term = 8).is_err());
-    assert!(changed(|m| m.entries[0].context = vec![0; MAX_CONTEXT + 1].into()).is_err());
-    assert!(changed(|m| m.entries[0].context = vec![0; 3].into()).is_err());
-    assert!(changed(|m| m.entries[0].context.clear()).is_err());
-    assert!(changed(|m| m.entries[0].entry_type = EntryType::EntryConfChangeV2).is_err());
-    assert!(changed(|m| m.entries[0].data = vec![1; 10].into()).is_err(), "another body");
+    assert_eq!(decode_modified(|_| {}), Ok(()));
+    assert!(decode_modified(|m| m.entries[1].index += 1).is_err());
+    assert!(decode_modified(|m| m.entries[2].index -= 1).is_err());
+    assert!(decode_modified(|m| m.index -= 1).is_err());
+    assert!(decode_modified(|m| m.log_term = 8).is_err());
+    assert!(decode_modified(|m| m.entries[0].term = 6).is_ok());
+    assert!(decode_modified(|m| m.entries[1].term = 6).is_err());
+    assert!(decode_modified(|m| m.entries[2].term = 8).is_err());
+    assert!(decode_modified(|m| m.entries[0].context = vec![0; MAX_CONTEXT + 1].into()).is_err());
+    assert!(decode_modified(|m| m.entries[0].context = vec![0; 3].into()).is_err());
+    assert!(decode_modified(|m| m.entries[0].context.clear()).is_err());
+    assert!(decode_modified(|m| m.entries[0].entry_type = EntryType::EntryConfChangeV2).is_err());
+    assert!(decode_modified(|m| m.entries[0].data = vec![1; 10].into()).is_err(), "another body");
 }
 
 proptest! {
@@ -92,14 +92,14 @@ proptest! {
             data = Chunks::new();
             flat.chunks(7).for_each(|c| data.push(c.to_vec().into()));
         }
-        prop_assert_eq!(all(&data).unwrap(), sent);
+        prop_assert_eq!(decode_all(&data).unwrap(), sent);
     }
 
     #[test]
     fn decoding_garbage_does_not_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
     ) {
-        let _ = decode(&Chunks::from(bytes.clone()), Sums::Ignored, drop);
+        let _ = decode(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
         let _ = decode_one(&Chunks::from(bytes));
     }
 
@@ -111,10 +111,10 @@ proptest! {
         let mut bytes = frame.data.to_bytes().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
-        prop_assert!(all(&Chunks::from(bytes.clone())).is_err());
-        let _ = decode(&Chunks::from(bytes.clone()), Sums::Ignored, drop);
+        prop_assert!(decode_all(&Chunks::from(bytes.clone())).is_err());
+        let _ = decode(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
         bytes.truncate(cut.index(bytes.len()));
-        prop_assert!(all(&Chunks::from(bytes.clone())).is_err());
-        let _ = decode(&Chunks::from(bytes), Sums::Ignored, drop);
+        prop_assert!(decode_all(&Chunks::from(bytes.clone())).is_err());
+        let _ = decode(&Chunks::from(bytes), ChecksumMode::Ignore, drop);
     }
 }

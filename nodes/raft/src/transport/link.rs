@@ -30,7 +30,7 @@ use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 
 /// The initial delay before reconnecting. It doubles up to `LinkConfig::max_backoff`.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The configuration of a link.
 #[derive(Clone)]
@@ -40,12 +40,12 @@ pub(crate) struct LinkConfig {
     pub(crate) me: u64,
     pub(crate) peer: u64,
     pub(crate) cluster: u64,
-    pub(crate) dial_timeout: Duration,
+    pub(crate) connect_timeout: Duration,
     /// How long sent data may stay unacknowledged by the peer's host.
     pub(crate) link_timeout: Duration,
     /// The maximum delay between connection attempts. It is half the minimum election timeout, so
     /// that a returning peer receives a heartbeat before it campaigns.
-    pub(crate) pause_max: Duration,
+    pub(crate) max_backoff: Duration,
     /// The response timeout; `None` in stream mode.
     pub(crate) rpc_timeout: Option<Duration>,
     /// The size at which a frame takes no more messages.
@@ -57,7 +57,7 @@ pub(crate) struct LinkConfig {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    Dialing,
+    Connecting,
     Up,
     Down,
 }
@@ -75,9 +75,9 @@ struct Inner {
 }
 
 /// The result of [`Link::offer`].
-pub(crate) struct Offered {
+pub(crate) struct OfferResult {
     /// Whether no message was dropped.
-    pub(crate) whole: bool,
+    pub(crate) all_accepted: bool,
     /// The number of bytes now queued.
     pub(crate) queued: u64,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Link {
 impl Link {
     pub(crate) fn new(config: &LinkConfig) -> Link {
         let inner = Inner {
-            phase: Phase::Dialing,
+            phase: Phase::Connecting,
             tx: None,
             stalled: None,
             queue: VecDeque::new(),
@@ -116,11 +116,11 @@ impl Link {
     }
 
     /// Sends, queues or drops the messages of one loop iteration, leaving `batch` empty.
-    pub(crate) fn offer(&self, batch: &mut Vec<Envelope>) -> Offered {
+    pub(crate) fn offer(&self, batch: &mut Vec<Envelope>) -> OfferResult {
         let mut inner = self.inner.lock();
         if inner.phase == Phase::Down {
             batch.clear();
-            return Offered { whole: false, queued: 0 };
+            return OfferResult { all_accepted: false, queued: 0 };
         }
         let mut messages = batch.drain(..).peekable();
         let idle = !inner.busy && inner.queue.is_empty() && inner.stalled.is_none();
@@ -135,7 +135,7 @@ impl Link {
                         inner.phase = Phase::Down;
                         messages.for_each(drop);
                         wake(inner);
-                        return Offered { whole: false, queued: 0 };
+                        return OfferResult { all_accepted: false, queued: 0 };
                     }
                 }
             }
@@ -154,7 +154,7 @@ impl Link {
         if inner.phase == Phase::Up && (inner.stalled.is_some() || !inner.queue.is_empty()) {
             wake(inner);
         }
-        Offered { whole: !dropped, queued }
+        OfferResult { all_accepted: !dropped, queued }
     }
 
     /// Removes and returns the queued messages.
@@ -166,7 +166,7 @@ impl Link {
     }
 
     /// The next frame to send, if any.
-    fn next(&self) -> Option<Frame> {
+    fn next_frame(&self) -> Option<Frame> {
         let mut inner = self.inner.lock();
         let frame = inner.stalled.take().or_else(|| {
             if inner.queue.is_empty() {
@@ -193,7 +193,7 @@ impl Link {
         Poll::Pending
     }
 
-    fn set(&self, phase: Phase, tx: Option<Sender>) {
+    fn set_phase(&self, phase: Phase, tx: Option<Sender>) {
         let mut inner = self.inner.lock();
         inner.phase = phase;
         inner.busy = false;
@@ -220,29 +220,29 @@ fn wake(mut inner: MutexGuard<'_, Inner>) {
 /// Runs the link's task. Connects even if there is nothing to send, serves the connection until it
 /// breaks, then reconnects.
 pub(crate) async fn run(link: Link, config: LinkConfig) {
-    let first = FIRST_PAUSE.min(config.pause_max);
-    let mut pause = first;
+    let first = INITIAL_BACKOFF.min(config.max_backoff);
+    let mut backoff = first;
     loop {
-        if let Ok((tx, rx)) = dial(&config).await {
-            pause = first;
+        if let Ok((tx, rx)) = connect(&config).await {
+            backoff = first;
             match config.rpc_timeout {
-                None => stream(&link, tx, rx).await,
-                Some(within) => request(&link, &config, within, tx, rx).await,
+                None => run_stream_mode(&link, tx, rx).await,
+                Some(timeout) => run_request_mode(&link, &config, timeout, tx, rx).await,
             }
             config.host.emit(RaftEvent::LinkLost { group: 0, to: config.peer });
         }
-        link.set(Phase::Down, None);
+        link.set_phase(Phase::Down, None);
         if config.inbox.push(Input::Unreachable(config.peer)).is_err() {
             return;
         }
-        config.host.clock().sleep(pause).await;
-        pause = (pause * 2).min(config.pause_max);
-        link.set(Phase::Dialing, None);
+        config.host.clock().sleep(backoff).await;
+        backoff = (backoff * 2).min(config.max_backoff);
+        link.set_phase(Phase::Connecting, None);
     }
 }
 
-async fn dial(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
-    let conn = config.host.net().dial(&config.addr, config.dial_timeout, Style::Stream).await?;
+async fn connect(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
+    let conn = config.host.net().dial(&config.addr, config.connect_timeout, Style::Stream).await?;
     let (mut tx, rx) = conn.split();
     tx.give_up_after(config.link_timeout);
     let purpose = match config.rpc_timeout {
@@ -255,11 +255,11 @@ async fn dial(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
 
 /// Sends frames until the connection breaks. The peer never sends in stream mode, so any data, EOF
 /// or error ends the connection.
-async fn stream(link: &Link, tx: Sender, mut rx: Receiver) {
-    link.set(Phase::Up, Some(tx));
+async fn run_stream_mode(link: &Link, tx: Sender, mut rx: Receiver) {
+    link.set_phase(Phase::Up, Some(tx));
     let mut broken = pin!(rx.recv());
     loop {
-        while let Some(frame) = link.next() {
+        while let Some(frame) = link.next_frame() {
             let sending = match link.inner.lock().tx.as_mut() {
                 Some(tx) => tx.send(frame.class, frame.data),
                 None => return,
@@ -282,17 +282,17 @@ async fn stream(link: &Link, tx: Sender, mut rx: Receiver) {
 
 /// Sends one batch at a time and waits for its response. Returns when a response is missing or
 /// wrong.
-async fn request(
+async fn run_request_mode(
     link: &Link,
     config: &LinkConfig,
-    within: Duration,
+    timeout: Duration,
     mut tx: Sender,
     mut rx: Receiver,
 ) {
-    link.set(Phase::Up, None);
+    link.set_phase(Phase::Up, None);
     let mut seq = 0u64;
     loop {
-        let Some(frame) = link.next() else {
+        let Some(frame) = link.next_frame() else {
             let mut broken = pin!(rx.recv());
             let work = std::future::poll_fn(|cx| {
                 if broken.as_mut().poll(cx).is_ready() {
@@ -307,11 +307,11 @@ async fn request(
         };
         seq += 1;
         let exchange = async {
-            tx.send(frame.class, numbered(seq, &frame.data)).await?;
+            tx.send(frame.class, encode_request(seq, &frame.data)).await?;
             rx.recv().await
         };
-        match config.host.clock().within(within, exchange).await {
-            Some(Ok(Some(answer))) if answer.to_bytes()[..] == seq.to_le_bytes() => {}
+        match config.host.clock().within(timeout, exchange).await {
+            Some(Ok(Some(response))) if response.to_bytes()[..] == seq.to_le_bytes() => {}
             _ => {
                 tx.abort();
                 return;
@@ -321,7 +321,7 @@ async fn request(
 }
 
 /// Encodes a request: the sequence number followed by the frame.
-fn numbered(seq: u64, data: &Chunks) -> Chunks {
+fn encode_request(seq: u64, data: &Chunks) -> Chunks {
     let mut head = Vec::with_capacity(8);
     head.put_u64_le(seq);
     let mut out = Chunks::from(head);

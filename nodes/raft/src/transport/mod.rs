@@ -15,7 +15,7 @@ use crate::rope::Numbers;
 
 /// The magic number of a hello. It includes the protocol version, because versions are
 /// incompatible.
-const HELLO: u32 = 0x5754_4b32;
+const HELLO_MAGIC: u32 = 0x5754_4b32;
 /// Magic, purpose, id, cluster, and the crc32 of these.
 const HELLO_LEN: usize = 25;
 
@@ -41,7 +41,7 @@ pub(crate) fn cluster_hash(members: &Members, voters: u64) -> u64 {
 /// Encodes the first frame of a connection.
 pub(crate) fn hello(purpose: Purpose, me: u64, cluster: u64) -> Chunks {
     let mut out = BytesMut::with_capacity(HELLO_LEN);
-    out.put_u32_le(HELLO);
+    out.put_u32_le(HELLO_MAGIC);
     out.put_u8(purpose as u8);
     out.put_u64_le(me);
     out.put_u64_le(cluster);
@@ -53,13 +53,13 @@ pub(crate) fn hello(purpose: Purpose, me: u64, cluster: u64) -> Chunks {
 /// Decodes a hello into its purpose and sender id. Returns `None` if it is invalid or from another
 /// cluster.
 pub(crate) fn read_hello(frame: &Chunks, cluster: u64) -> Option<(Purpose, u64)> {
-    let whole = frame.len() == HELLO_LEN as u64;
-    let flat: Bytes = if whole { frame.to_bytes() } else { return None };
+    let has_hello_len = frame.len() == HELLO_LEN as u64;
+    let flat: Bytes = if has_hello_len { frame.to_bytes() } else { return None };
     let mut n = Numbers(&flat);
     let magic = n.u32()?;
     let purpose = n.u8()?;
     let from = n.u64()?;
-    let theirs = n.u64()?;
+    let peer_cluster = n.u64()?;
     if n.u32()? != crc32fast::hash(&flat[..HELLO_LEN - 4]) {
         return None;
     }
@@ -69,7 +69,7 @@ pub(crate) fn read_hello(frame: &Chunks, cluster: u64) -> Option<(Purpose, u64)>
         2 => Purpose::Snapshot,
         _ => return None,
     };
-    (magic == HELLO && theirs == cluster).then_some((purpose, from))
+    (magic == HELLO_MAGIC && peer_cluster == cluster).then_some((purpose, from))
 }
 
 #[cfg(test)]

@@ -9,37 +9,37 @@ use protobuf::{CodedInputStream, Message as _, ProtobufEnum};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// Protobuf wire types.
-const NUMBER: u8 = 0;
-const BYTES: u8 = 2;
+const WIRE_VARINT: u8 = 0;
+const WIRE_LEN: u8 = 2;
 
 /// Appends a message.
 pub(super) fn write(out: &mut Vec<u8>, message: &Message) {
-    if !is_everyday(message) {
+    if !has_fast_path(message) {
         return message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
-    number(out, 1, message.msg_type as u64);
-    number(out, 2, message.to);
-    number(out, 3, message.from);
-    number(out, 4, message.term);
-    number(out, 5, message.log_term);
-    number(out, 6, message.index);
+    put_varint_field(out, 1, message.msg_type as u64);
+    put_varint_field(out, 2, message.to);
+    put_varint_field(out, 3, message.from);
+    put_varint_field(out, 4, message.term);
+    put_varint_field(out, 5, message.log_term);
+    put_varint_field(out, 6, message.index);
     for entry in message.entries.iter() {
-        out.push(7 << 3 | BYTES);
+        out.push(7 << 3 | WIRE_LEN);
         varint(out, entry_len(entry));
-        number(out, 1, entry.entry_type as u64);
-        number(out, 2, entry.term);
-        number(out, 3, entry.index);
-        bytes(out, 6, &entry.context);
+        put_varint_field(out, 1, entry.entry_type as u64);
+        put_varint_field(out, 2, entry.term);
+        put_varint_field(out, 3, entry.index);
+        put_bytes_field(out, 6, &entry.context);
     }
-    number(out, 8, message.commit);
-    number(out, 15, message.commit_term);
-    number(out, 13, message.request_snapshot);
-    number(out, 10, u64::from(message.reject));
-    number(out, 11, message.reject_hint);
-    bytes(out, 12, &message.context);
+    put_varint_field(out, 8, message.commit);
+    put_varint_field(out, 15, message.commit_term);
+    put_varint_field(out, 13, message.request_snapshot);
+    put_varint_field(out, 10, u64::from(message.reject));
+    put_varint_field(out, 11, message.reject_hint);
+    put_bytes_field(out, 12, &message.context);
 }
 
-fn is_everyday(message: &Message) -> bool {
+fn has_fast_path(message: &Message) -> bool {
     let plain = |e: &Entry| e.data.is_empty() && !e.sync_log && e.unknown_fields.fields.is_none();
     message.snapshot.is_none()
         && (message.priority, message.deprecated_priority) == (0, 0)
@@ -58,16 +58,16 @@ fn entry_len(entry: &Entry) -> u64 {
 }
 
 #[inline]
-fn number(out: &mut Vec<u8>, field: u8, n: u64) {
+fn put_varint_field(out: &mut Vec<u8>, field: u8, n: u64) {
     if n != 0 {
-        out.push(field << 3 | NUMBER);
+        out.push(field << 3 | WIRE_VARINT);
         varint(out, n);
     }
 }
 
-fn bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+fn put_bytes_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
-        out.push(field << 3 | BYTES);
+        out.push(field << 3 | WIRE_LEN);
         varint(out, bytes.len() as u64);
         out.extend_from_slice(bytes);
     }
@@ -84,30 +84,30 @@ fn varint(out: &mut Vec<u8>, mut n: u64) {
 
 /// Decodes `part`, a subslice of `buffer`, into the empty `message` without copying bytes. Returns
 /// `false` if it is invalid.
-pub(super) fn read(whole: &Bytes, part: &[u8], message: &mut Message) -> bool {
-    read_everyday(Fields(whole, part), message).is_some() || {
+pub(super) fn read(buffer: &Bytes, part: &[u8], message: &mut Message) -> bool {
+    read_fast(Fields(buffer, part), message).is_some() || {
         *message = Message::default();
-        let part = whole.slice_ref(part);
+        let part = buffer.slice_ref(part);
         message.merge_from(&mut CodedInputStream::from_carllerche_bytes(&part)).is_ok()
     }
 }
 
-fn read_everyday(mut fields: Fields<'_>, message: &mut Message) -> Option<()> {
+fn read_fast(mut fields: Fields<'_>, message: &mut Message) -> Option<()> {
     while let Some(tag) = fields.tag() {
         match tag {
-            (1, NUMBER) => message.msg_type = fields.word::<MessageType>()?,
-            (2, NUMBER) => message.to = fields.number()?,
-            (3, NUMBER) => message.from = fields.number()?,
-            (4, NUMBER) => message.term = fields.number()?,
-            (5, NUMBER) => message.log_term = fields.number()?,
-            (6, NUMBER) => message.index = fields.number()?,
-            (7, BYTES) => message.entries.push(read_entry(fields.within()?)?),
-            (8, NUMBER) => message.commit = fields.number()?,
-            (10, NUMBER) => message.reject = fields.number().filter(|n| *n <= 1)? == 1,
-            (11, NUMBER) => message.reject_hint = fields.number()?,
-            (12, BYTES) => message.context = fields.within()?.shared(),
-            (13, NUMBER) => message.request_snapshot = fields.number()?,
-            (15, NUMBER) => message.commit_term = fields.number()?,
+            (1, WIRE_VARINT) => message.msg_type = fields.enum_value::<MessageType>()?,
+            (2, WIRE_VARINT) => message.to = fields.varint()?,
+            (3, WIRE_VARINT) => message.from = fields.varint()?,
+            (4, WIRE_VARINT) => message.term = fields.varint()?,
+            (5, WIRE_VARINT) => message.log_term = fields.varint()?,
+            (6, WIRE_VARINT) => message.index = fields.varint()?,
+            (7, WIRE_LEN) => message.entries.push(read_entry(fields.length_delimited()?)?),
+            (8, WIRE_VARINT) => message.commit = fields.varint()?,
+            (10, WIRE_VARINT) => message.reject = fields.varint().filter(|n| *n <= 1)? == 1,
+            (11, WIRE_VARINT) => message.reject_hint = fields.varint()?,
+            (12, WIRE_LEN) => message.context = fields.length_delimited()?.shared(),
+            (13, WIRE_VARINT) => message.request_snapshot = fields.varint()?,
+            (15, WIRE_VARINT) => message.commit_term = fields.varint()?,
             _ => return None,
         }
     }
@@ -118,10 +118,10 @@ fn read_entry(mut fields: Fields<'_>) -> Option<Entry> {
     let mut entry = Entry::default();
     while let Some(tag) = fields.tag() {
         match tag {
-            (1, NUMBER) => entry.entry_type = fields.word::<EntryType>()?,
-            (2, NUMBER) => entry.term = fields.number()?,
-            (3, NUMBER) => entry.index = fields.number()?,
-            (6, BYTES) => entry.context = fields.within()?.shared(),
+            (1, WIRE_VARINT) => entry.entry_type = fields.enum_value::<EntryType>()?,
+            (2, WIRE_VARINT) => entry.term = fields.varint()?,
+            (3, WIRE_VARINT) => entry.index = fields.varint()?,
+            (6, WIRE_LEN) => entry.context = fields.length_delimited()?.shared(),
             _ => return None,
         }
     }
@@ -140,7 +140,7 @@ impl<'a> Fields<'a> {
 
     /// Reads a varint of up to 63 bits.
     #[inline]
-    fn number(&mut self) -> Option<u64> {
+    fn varint(&mut self) -> Option<u64> {
         let mut n = 0;
         for shift in (0..63).step_by(7) {
             let byte = *self.1.split_off_first()?;
@@ -152,12 +152,12 @@ impl<'a> Fields<'a> {
         None
     }
 
-    fn word<E: ProtobufEnum>(&mut self) -> Option<E> {
-        E::from_i32(i32::try_from(self.number()?).ok()?)
+    fn enum_value<E: ProtobufEnum>(&mut self) -> Option<E> {
+        E::from_i32(i32::try_from(self.varint()?).ok()?)
     }
 
-    fn within(&mut self) -> Option<Fields<'a>> {
-        let len = usize::try_from(self.number()?).ok()?;
+    fn length_delimited(&mut self) -> Option<Fields<'a>> {
+        let len = usize::try_from(self.varint()?).ok()?;
         Some(Fields(self.0, self.1.split_off(..len)?))
     }
 
@@ -210,7 +210,7 @@ mod tests {
         })
     }
 
-    fn ours(bytes: &Bytes) -> Option<Message> {
+    fn decode(bytes: &Bytes) -> Option<Message> {
         let mut message = Message::default();
         read(bytes, bytes, &mut message).then_some(message)
     }
@@ -226,12 +226,12 @@ mod tests {
             let mut bytes = vec![7];
             write(&mut bytes, &message);
             prop_assert_eq!(&bytes[1..], message.write_to_bytes().unwrap());
-            prop_assert_eq!(ours(&bytes[1..].to_vec().into()), Some(message));
+            prop_assert_eq!(decode(&bytes[1..].to_vec().into()), Some(message));
             for (at, byte) in damage {
                 *at.get_mut(&mut bytes) = byte;
             }
             let bytes = Bytes::from(bytes).slice(1..);
-            prop_assert_eq!(ours(&bytes), Message::parse_from_carllerche_bytes(&bytes).ok());
+            prop_assert_eq!(decode(&bytes), Message::parse_from_carllerche_bytes(&bytes).ok());
         }
     }
 
@@ -241,7 +241,7 @@ mod tests {
         let beat = Message { msg_type, to: 2, from: 1, term: 300, ..Message::default() };
         let bytes = Bytes::from(beat.write_to_bytes().unwrap());
         let mut read = Message::default();
-        assert!(is_everyday(&beat) && read_everyday(Fields(&bytes, &bytes), &mut read).is_some());
+        assert!(has_fast_path(&beat) && read_fast(Fields(&bytes, &bytes), &mut read).is_some());
         assert_eq!(read, beat);
     }
 }

@@ -28,23 +28,23 @@ use host::Chunks;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 
 use crate::chain::body_crc;
-use crate::log::Mark;
+use crate::log::LogPosition;
 use crate::rope::{Numbers, Reader};
 
 pub(crate) const HEADER: usize = 48;
 const MAGIC: &[u8] = b"wavetank wal 3";
 /// The context length of a segment's first record: magic, cluster hash and member id.
-const BEGINNING: usize = MAGIC.len() + 16;
+const SEGMENT_CONTEXT_LEN: usize = MAGIC.len() + 16;
 /// The maximum length of a context (a command header). A record with a longer one is invalid.
 pub(crate) const MAX_CONTEXT: usize = 1 << 20;
 
 /// The minimum growth of a record buffer, in bytes. It is small because a batch keeps its buffer
 /// alive.
-const ROOM: usize = 1024;
+const MIN_GROWTH: usize = 1024;
 
 const ENTRY: u8 = 1;
-const HARD: u8 = 2;
-const MARK: u8 = 3;
+const HARD_STATE: u8 = 2;
+const SNAPSHOT_MARK: u8 = 3;
 const SEGMENT: u8 = 4;
 
 /// A decoded WAL record.
@@ -55,7 +55,7 @@ pub(crate) enum Record {
     /// The hard state of a group: term, vote and commit index.
     Hard { group: u32, hard: HardState },
     /// The group's snapshot at `mark` is durable.
-    Mark { group: u32, mark: Mark, conf: ConfState },
+    Mark { group: u32, mark: LogPosition, conf: ConfState },
     /// The first record of a segment.
     Segment { segment: u64, salt: u32, owner: Owner },
 }
@@ -69,7 +69,7 @@ pub(crate) struct Owner {
     pub(crate) member: u64,
 }
 
-struct Head {
+struct RecordHeader {
     kind: u8,
     entry_type: u8,
     group: u32,
@@ -80,14 +80,19 @@ struct Head {
     body_crc: u32,
 }
 
-fn put(out: &mut BytesMut, (salt, lag): (u32, u16), head: &Head, context: &[u8]) {
+fn put(
+    out: &mut BytesMut,
+    (salt, unsynced_sectors): (u32, u16),
+    head: &RecordHeader,
+    context: &[u8],
+) {
     assert!(context.len() <= MAX_CONTEXT, "a context of {} bytes", context.len());
     let start = out.len();
     let mut header = [0; HEADER];
     let mut rest = &mut header[4..];
     rest.put_u8(head.kind);
     rest.put_u8(head.entry_type);
-    rest.put_u16_le(lag);
+    rest.put_u16_le(unsynced_sectors);
     rest.put_u32_le(context.len() as u32);
     rest.put_u32_le(head.body_len);
     rest.put_u32_le(head.body_crc);
@@ -97,7 +102,7 @@ fn put(out: &mut BytesMut, (salt, lag): (u32, u16), head: &Head, context: &[u8])
     rest.put_u64_le(head.chain);
     assert!(rest.is_empty());
     if out.capacity() - start < HEADER + context.len() {
-        out.reserve(ROOM.max(HEADER + context.len()));
+        out.reserve(MIN_GROWTH.max(HEADER + context.len()));
     }
     out.extend_from_slice(&header);
     out.extend_from_slice(context);
@@ -121,7 +126,7 @@ pub(crate) struct Encoder {
     shared: u64,
     salt: u32,
     /// The number of bytes before the batch that are not known to be durable.
-    since: u64,
+    unsynced_bytes: u64,
 }
 
 /// The unit, in bytes, in which a record stores its distance from the durable prefix.
@@ -141,19 +146,19 @@ impl Encoder {
     }
 
     /// Sets the number of bytes before the next batch that are not known to be durable.
-    pub(crate) fn set_since(&mut self, bytes: u64) {
-        self.since = bytes;
+    pub(crate) fn set_unsynced_bytes(&mut self, bytes: u64) {
+        self.unsynced_bytes = bytes;
     }
 
     /// Returns the salt and the count of possibly non-durable sectors for the next record.
     fn stamp(&self) -> (u32, u16) {
-        let sectors = (self.since + self.len()).div_ceil(SECTOR);
+        let sectors = (self.unsynced_bytes + self.len()).div_ceil(SECTOR);
         (self.salt, u16::try_from(sectors).unwrap_or(u16::MAX))
     }
 
     pub(crate) fn entry(&mut self, group: u32, entry: &Entry, chain: u64) {
         let body_len = u32::try_from(entry.data.len()).expect("bodies are bounded");
-        let head = Head {
+        let head = RecordHeader {
             kind: ENTRY,
             entry_type: entry.entry_type as u8,
             group,
@@ -176,24 +181,24 @@ impl Encoder {
         let index = hard.commit;
         let term = hard.term;
         let chain = hard.vote;
-        self.plain(HARD, group, Mark { index, term, chain }, &[]);
+        self.put_without_body(HARD_STATE, group, LogPosition { index, term, chain }, &[]);
     }
 
-    pub(crate) fn mark(&mut self, group: u32, mark: Mark, conf: &ConfState) {
-        self.plain(MARK, group, mark, &encode_conf(conf));
+    pub(crate) fn mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
+        self.put_without_body(SNAPSHOT_MARK, group, mark, &encode_conf(conf));
     }
 
     pub(crate) fn segment(&mut self, segment: u64, owner: Owner) {
-        let at = Mark { index: segment, term: u64::from(self.salt), chain: 0 };
-        let mut context = Vec::with_capacity(BEGINNING);
+        let at = LogPosition { index: segment, term: u64::from(self.salt), chain: 0 };
+        let mut context = Vec::with_capacity(SEGMENT_CONTEXT_LEN);
         context.put_slice(MAGIC);
         context.put_u64_le(owner.cluster);
         context.put_u64_le(owner.member);
-        self.plain(SEGMENT, 0, at, &context);
+        self.put_without_body(SEGMENT, 0, at, &context);
     }
 
-    fn plain(&mut self, kind: u8, group: u32, at: Mark, context: &[u8]) {
-        let head = Head {
+    fn put_without_body(&mut self, kind: u8, group: u32, at: LogPosition, context: &[u8]) {
+        let head = RecordHeader {
             kind,
             entry_type: 0,
             group,
@@ -225,15 +230,15 @@ impl Encoder {
 
 /// The reason why a record cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Bad {
+pub(crate) enum RecordError {
     /// The record is torn, corrupt, or inconsistent with earlier records.
-    Damaged(&'static str),
+    Corrupt(&'static str),
     /// The record is intact but has an unknown format.
-    Foreign,
+    UnknownFormat,
 }
 
 /// Reads the next record of a segment with the given salt. Returns `None` at the end of the rope.
-pub(crate) fn decode(reader: &mut Reader<'_>, salt: u32) -> Result<Option<Record>, Bad> {
+pub(crate) fn decode(reader: &mut Reader<'_>, salt: u32) -> Result<Option<Record>, RecordError> {
     decode_with(reader, salt, true)
 }
 
@@ -242,11 +247,11 @@ pub(crate) fn decode_with(
     reader: &mut Reader<'_>,
     salt: u32,
     verify: bool,
-) -> Result<Option<Record>, Bad> {
+) -> Result<Option<Record>, RecordError> {
     if reader.left() == 0 {
         return Ok(None);
     }
-    let header = reader.array::<HEADER>().ok_or(Bad::Damaged("truncated record header"))?;
+    let header = reader.array::<HEADER>().ok_or(RecordError::Corrupt("truncated record header"))?;
     let numbers = || {
         let mut n = Numbers(&header);
         let crc = n.u32()?;
@@ -256,32 +261,34 @@ pub(crate) fn decode_with(
         let lengths = (n.u32()?, n.u32()?);
         let sum = n.u32()?;
         let group = n.u32()?;
-        let mark = Mark { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
+        let mark = LogPosition { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
         Some(((crc, kind, entry_type), lengths, sum, group, mark))
     };
     let ((crc, kind, entry_type), (context_len, body_len), sum, group, mark) =
         numbers().expect("a header contains all fields");
     if context_len as usize > MAX_CONTEXT {
-        return Err(Bad::Damaged("record context is too long"));
+        return Err(RecordError::Corrupt("record context is too long"));
     }
-    let context =
-        reader.take(u64::from(context_len)).ok_or(Bad::Damaged("truncated record context"))?;
+    let context = reader
+        .take(u64::from(context_len))
+        .ok_or(RecordError::Corrupt("truncated record context"))?;
     if header_crc(kind, salt, &header[4..], &context) != crc {
-        return Err(Bad::Damaged("record header checksum mismatch"));
+        return Err(RecordError::Corrupt("record header checksum mismatch"));
     }
-    let body = reader.take(u64::from(body_len)).ok_or(Bad::Damaged("truncated record body"))?;
+    let body =
+        reader.take(u64::from(body_len)).ok_or(RecordError::Corrupt("truncated record body"))?;
     if verify && host::crc::of(&body) != sum {
-        return Err(Bad::Damaged("record body checksum mismatch"));
+        return Err(RecordError::Corrupt("record body checksum mismatch"));
     }
     match kind {
         ENTRY => entry_record(group, mark, entry_type, context, body).map(Some),
-        HARD => {
+        HARD_STATE => {
             let mut hard = HardState::default();
             (hard.commit, hard.term, hard.vote) = (mark.index, mark.term, mark.chain);
             Ok(Some(Record::Hard { group, hard }))
         }
-        MARK => {
-            let conf = decode_conf(&context).ok_or(Bad::Foreign)?;
+        SNAPSHOT_MARK => {
+            let conf = decode_conf(&context).ok_or(RecordError::UnknownFormat)?;
             Ok(Some(Record::Mark { group, mark, conf }))
         }
         SEGMENT => {
@@ -290,28 +297,28 @@ pub(crate) fn decode_with(
                 let owner = Owner { cluster: n.u64()?, member: n.u64()? };
                 n.0.is_empty().then_some(owner)
             });
-            let owner = owner.ok_or(Bad::Foreign)?;
-            let salt = u32::try_from(mark.term).map_err(|_| Bad::Foreign)?;
+            let owner = owner.ok_or(RecordError::UnknownFormat)?;
+            let salt = u32::try_from(mark.term).map_err(|_| RecordError::UnknownFormat)?;
             Ok(Some(Record::Segment { segment: mark.index, salt, owner }))
         }
-        _ => Err(Bad::Foreign),
+        _ => Err(RecordError::UnknownFormat),
     }
 }
 
 fn entry_record(
     group: u32,
-    mark: Mark,
+    mark: LogPosition,
     entry_type: u8,
     context: Bytes,
     body: Bytes,
-) -> Result<Record, Bad> {
+) -> Result<Record, RecordError> {
     let mut entry = Entry::default();
     (entry.index, entry.term) = (mark.index, mark.term);
     entry.entry_type = match entry_type {
         0 => EntryType::EntryNormal,
         1 => EntryType::EntryConfChange,
         2 => EntryType::EntryConfChangeV2,
-        _ => return Err(Bad::Foreign),
+        _ => return Err(RecordError::UnknownFormat),
     };
     (entry.context, entry.data) = (context, body);
     Ok(Record::Entry { group, entry, chain: mark.chain })
@@ -344,7 +351,7 @@ pub(crate) fn decode_conf(bytes: &[u8]) -> Option<ConfState> {
 
 /// Returns the length of the prefix that was known to be durable when the record at offset `at` was
 /// written.
-fn known_before(at: u64, header: &[u8]) -> u64 {
+fn durable_prefix_at(at: u64, header: &[u8]) -> u64 {
     match u16::from_le_bytes([header[6], header[7]]) {
         u16::MAX => 0,
         lag => at.saturating_sub(u64::from(lag) * SECTOR),
@@ -365,7 +372,7 @@ pub(crate) fn known_durable(rope: &Chunks, end: u64) -> u64 {
     while reader.position() + HEADER as u64 <= end {
         let at = reader.position();
         let Some(header) = reader.array::<HEADER>() else { break };
-        known = known_before(at, &header).max(known);
+        known = durable_prefix_at(at, &header).max(known);
         let (context, body) = lengths(&header);
         if reader.rope(context + body).is_none() {
             break;
@@ -384,7 +391,7 @@ pub(crate) fn was_durable(rope: &Chunks, from: u64) -> bool {
         // nothing else to it until then. So a torn segment is either short, or all zeros because
         // the file grew before its data was written.
         let zeros = rope.parts().all(|part| part.iter().all(|b| *b == 0));
-        return rope.len() >= (HEADER + BEGINNING) as u64 && !zeros;
+        return rope.len() >= (HEADER + SEGMENT_CONTEXT_LEN) as u64 && !zeros;
     };
     let flat = rope.slice(from, rope.len() - from).to_bytes();
     (0..flat.len().saturating_sub(HEADER - 1)).any(|at| {
@@ -394,9 +401,9 @@ pub(crate) fn was_durable(rope: &Chunks, from: u64) -> bool {
         let plausible = ![0, SEGMENT].contains(&header[4])
             && context <= MAX_CONTEXT as u64
             && context + body <= (flat.len() - at - HEADER) as u64;
-        plausible && known_before(from + at as u64, header) > from && {
+        plausible && durable_prefix_at(from + at as u64, header) > from && {
             let rest = Chunks::from(flat.slice(at..));
-            !matches!(decode(&mut Reader::new(&rest), salt), Err(Bad::Damaged(_)))
+            !matches!(decode(&mut Reader::new(&rest), salt), Err(RecordError::Corrupt(_)))
         }
     })
 }

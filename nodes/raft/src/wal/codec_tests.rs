@@ -2,7 +2,7 @@
 //! exact prefix, and never yields different data.
 
 use super::*;
-use crate::chain::seal;
+use crate::chain::prefix_crc;
 use proptest::prelude::*;
 
 const SALT: u32 = 0x5eed_cafe;
@@ -20,7 +20,7 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
             let mut entry = Entry::default();
             (entry.index, entry.term) = (index, term);
             entry.data = body.into();
-            entry.context = seal(b"header", crc32fast::hash(&entry.data));
+            entry.context = prefix_crc(b"header", crc32fast::hash(&entry.data));
             if chain & 3 == 0 {
                 entry.set_entry_type(EntryType::EntryConfChangeV2);
             }
@@ -37,7 +37,7 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
         |(group, index, voters, learners, voters_outgoing, learners_next)| {
             let mut conf = ConfState { voters, learners, ..ConfState::default() };
             (conf.voters_outgoing, conf.learners_next) = (voters_outgoing, learners_next);
-            Record::Mark { group, mark: Mark { index, term: 3, chain: 9 }, conf }
+            Record::Mark { group, mark: LogPosition { index, term: 3, chain: 9 }, conf }
         },
     );
     let rest = prop::collection::vec(prop_oneof![4 => entry, 2 => hard, 1 => mark], 0..7);
@@ -114,8 +114,8 @@ proptest! {
         let mut end = Chunks::new();
         records.chunks(1).for_each(|one| end.extend(&encode(one)));
         let begin = encode(&records[..1]);
-        let whole = records.len() > 2;
-        prop_assert_eq!(was_durable(&end, begin.len()), whole);
+        let has_later_record = records.len() > 2;
+        prop_assert_eq!(was_durable(&end, begin.len()), has_later_record);
         prop_assert!(was_durable(&flip(&begin, 1), 0), "a full-length first record with a bad checksum is corrupt, not torn");
         let mut torn = begin.clone();
         torn.extend(&end.slice(begin.len(), (end.len() - begin.len()).min(47)));

@@ -15,11 +15,11 @@ use host::Chunks;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::codec::{Encoder, HEADER, Owner, encode_conf};
-use crate::log::{Mark, Place};
+use crate::log::{LogPosition, WalLocation};
 
 /// When a batch must be fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Sync {
+pub(crate) enum SyncMode {
     /// Together with the next batch that needs an fsync.
     Later,
     /// On the regular fsync schedule for entries.
@@ -31,7 +31,7 @@ pub(crate) enum Sync {
 /// A job for the WAL writer. Jobs run in order.
 pub(crate) enum Job {
     /// Appends one batch at exactly this offset.
-    Append { segment: u64, offset: u64, data: Chunks, seq: u64, sync: Sync },
+    Append { segment: u64, offset: u64, data: Chunks, seq: u64, sync: SyncMode },
     /// Fsyncs the current segment and starts the next one with `data`.
     Roll { segment: u64, data: Chunks },
     /// Removes segments, oldest first.
@@ -48,20 +48,20 @@ pub(crate) struct Segment {
 
 /// The per-group state that is copied to the start of each segment.
 #[derive(Clone, Default)]
-pub(crate) struct Carried {
+pub(crate) struct CarriedState {
     pub(crate) hard: HardState,
-    pub(crate) mark: Option<(Mark, ConfState)>,
+    pub(crate) mark: Option<(LogPosition, ConfState)>,
 }
 
 /// A hard state or snapshot mark in the current batch.
-enum Said {
+enum StateUpdate {
     Hard(HardState),
-    Mark(Mark, ConfState),
+    Mark(LogPosition, ConfState),
 }
 
 /// A newly started segment, for the `WalRolled` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct SegmentRoll {
     pub(crate) segment: u64,
     pub(crate) segments: u64,
     pub(crate) bytes: u64,
@@ -71,9 +71,9 @@ pub(crate) struct Change {
 pub(crate) struct Layout {
     limit: u64,
     segments: VecDeque<Segment>,
-    carried: BTreeMap<u32, Carried>,
+    carried: BTreeMap<u32, CarriedState>,
     /// Updates to apply to `carried` when the batch is closed.
-    said: Vec<(u32, Said)>,
+    pending_updates: Vec<(u32, StateUpdate)>,
     salt: u32,
     owner: Owner,
     encoder: Encoder,
@@ -81,12 +81,12 @@ pub(crate) struct Layout {
     last: Option<(u32, u64)>,
     seq: u64,
     /// The batches not known to be durable, as (number, bytes, fsync mode), and their total size.
-    flying: VecDeque<(u64, u64, Sync)>,
-    flying_bytes: u64,
+    in_flight: VecDeque<(u64, u64, SyncMode)>,
+    in_flight_bytes: u64,
     /// Whether a segment has been started since boot.
-    has_own: bool,
+    rolled_since_boot: bool,
     /// New segments for which no event has been emitted yet.
-    pub(crate) begun: Vec<Change>,
+    pub(crate) pending_rolls: Vec<SegmentRoll>,
     /// Jobs not yet handed to the writer.
     pub(crate) jobs: Vec<Job>,
 }
@@ -97,7 +97,7 @@ impl Layout {
     pub(crate) fn new(
         limit: u64,
         segments: VecDeque<Segment>,
-        carried: BTreeMap<u32, Carried>,
+        carried: BTreeMap<u32, CarriedState>,
         salt: u32,
         owner: Owner,
     ) -> Layout {
@@ -105,16 +105,16 @@ impl Layout {
             limit,
             segments,
             carried,
-            said: Vec::new(),
+            pending_updates: Vec::new(),
             salt,
             owner,
             encoder: Encoder::new(salt),
             last: None,
             seq: 0,
-            flying: VecDeque::new(),
-            flying_bytes: 0,
-            has_own: false,
-            begun: Vec::new(),
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
+            rolled_since_boot: false,
+            pending_rolls: Vec::new(),
             jobs: Vec::new(),
         }
     }
@@ -130,24 +130,24 @@ impl Layout {
     }
 
     /// Adds an entry to the batch and returns its end position.
-    pub(crate) fn entry(&mut self, group: u32, entry: &Entry, chain: u64) -> Place {
+    pub(crate) fn entry(&mut self, group: u32, entry: &Entry, chain: u64) -> WalLocation {
         self.make_room((entry.context.len() + entry.data.len()) as u64);
         self.encoder.entry(group, entry, chain);
         self.last = Some((group, entry.index));
         let segment = self.segments.back().expect("there is a current segment");
-        Place { segment: segment.number, end: segment.bytes + self.encoder.len() }
+        WalLocation { segment: segment.number, end: segment.bytes + self.encoder.len() }
     }
 
     pub(crate) fn hard(&mut self, group: u32, hard: &HardState) {
         self.make_room(0);
         self.encoder.hard(group, hard);
-        self.said.push((group, Said::Hard(hard.clone())));
+        self.pending_updates.push((group, StateUpdate::Hard(hard.clone())));
     }
 
-    pub(crate) fn mark(&mut self, group: u32, mark: Mark, conf: &ConfState) {
+    pub(crate) fn mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
         self.make_room(encode_conf(conf).len() as u64);
         self.encoder.mark(group, mark, conf);
-        self.said.push((group, Said::Mark(mark, conf.clone())));
+        self.pending_updates.push((group, StateUpdate::Mark(mark, conf.clone())));
     }
 
     /// Starts a segment if none has been started since boot, or if a record with `len` bytes after
@@ -156,29 +156,29 @@ impl Layout {
         let limit = self.limit;
         let batch = self.encoder.len();
         let full = |s: &Segment| {
-            let holds = self.last.is_some() || !s.last.is_empty();
-            holds && s.bytes + batch + HEADER as u64 + len > limit
+            let has_entries = self.last.is_some() || !s.last.is_empty();
+            has_entries && s.bytes + batch + HEADER as u64 + len > limit
         };
-        if self.has_own && !self.segments.back().is_none_or(full) {
+        if self.rolled_since_boot && !self.segments.back().is_none_or(full) {
             return;
         }
         if batch > 0 {
             // The writer fsyncs a segment before it starts the next one.
-            self.close_batch(Sync::Later);
+            self.close_batch(SyncMode::Later);
         }
         self.roll();
     }
 
     /// Closes the batch, assigns its sequence number and queues it for the writer.
-    pub(crate) fn close_batch(&mut self, sync: Sync) {
+    pub(crate) fn close_batch(&mut self, sync: SyncMode) {
         let len = self.encoder.len();
         assert!(len > 0, "cannot close an empty batch");
         let data = self.encoder.finish();
-        for (group, said) in self.said.drain(..) {
+        for (group, update) in self.pending_updates.drain(..) {
             let carried = self.carried.entry(group).or_default();
-            match said {
-                Said::Hard(hard) => carried.hard = hard,
-                Said::Mark(mark, conf) => carried.mark = Some((mark, conf)),
+            match update {
+                StateUpdate::Hard(hard) => carried.hard = hard,
+                StateUpdate::Mark(mark, conf) => carried.mark = Some((mark, conf)),
             }
         }
         let segment = self.segments.back_mut().expect("there is a current segment");
@@ -190,26 +190,29 @@ impl Layout {
             *greatest = index.max(*greatest);
         }
         self.seq += 1;
-        self.flying.push_back((self.seq, len, sync));
-        self.flying_bytes += len;
-        self.encoder.set_since(self.flying_bytes);
+        self.in_flight.push_back((self.seq, len, sync));
+        self.in_flight_bytes += len;
+        self.encoder.set_unsynced_bytes(self.in_flight_bytes);
         self.jobs.push(Job::Append { segment: number, offset, data, seq: self.seq, sync });
     }
 
     /// Records that the writer has finished all batches up to `seq`. They are durable up to the
     /// last one that required an fsync.
     pub(crate) fn persisted(&mut self, seq: u64) {
-        let synced =
-            self.flying.iter().rfind(|(number, _, sync)| *sync > Sync::Later && *number <= seq);
+        let synced = self
+            .in_flight
+            .iter()
+            .rfind(|(number, _, sync)| *sync > SyncMode::Later && *number <= seq);
         let Some(synced) = synced.map(|(number, ..)| *number) else { return };
-        while let Some((_, len, _)) = self.flying.pop_front_if(|(number, ..)| *number <= synced) {
-            self.flying_bytes -= len;
+        while let Some((_, len, _)) = self.in_flight.pop_front_if(|(number, ..)| *number <= synced)
+        {
+            self.in_flight_bytes -= len;
         }
-        self.encoder.set_since(self.flying_bytes);
+        self.encoder.set_unsynced_bytes(self.in_flight_bytes);
     }
 
     fn roll(&mut self) {
-        self.has_own = true;
+        self.rolled_since_boot = true;
         let number = self.segments.back().map_or(1, |s| s.number + 1);
         let mut encoder = Encoder::new(self.salt);
         encoder.segment(number, self.owner);
@@ -224,25 +227,25 @@ impl Layout {
         self.segments.push_back(Segment { number, bytes, last: BTreeMap::new() });
         let segments = self.segments.len() as u64;
         let bytes = self.segments.iter().map(|s| s.bytes).sum();
-        self.begun.push(Change { segment: number, segments, bytes });
+        self.pending_rolls.push(SegmentRoll { segment: number, segments, bytes });
     }
 
     /// Removes the oldest segments whose entries are all covered by their groups' durable
     /// snapshots. Returns the oldest remaining segment and the number of bytes removed.
     pub(crate) fn compact(&mut self, durable: impl Fn(u32) -> u64) -> Option<(u64, u64)> {
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         let mut bytes = 0;
         while self.segments.len() > 1
             && self.segments[0].last.iter().all(|(group, last)| *last <= durable(*group))
         {
             let segment = self.segments.pop_front().expect("counted above");
             bytes += segment.bytes;
-            gone.push(segment.number);
+            removed.push(segment.number);
         }
-        if gone.is_empty() {
+        if removed.is_empty() {
             return None;
         }
-        self.jobs.push(Job::Remove { segments: gone });
+        self.jobs.push(Job::Remove { segments: removed });
         Some((self.segments[0].number, bytes))
     }
 }
@@ -266,10 +269,10 @@ mod tests {
         let mut rolled = 0;
         for index in 1..=10 {
             let place = layout.entry(1, &entry(index), index);
-            layout.close_batch(Sync::Cycle);
+            layout.close_batch(SyncMode::Cycle);
             assert_eq!(layout.seq(), index);
             assert!(place.end <= 1000);
-            rolled += layout.begun.drain(..).count();
+            rolled += layout.pending_rolls.drain(..).count();
         }
         assert!(rolled >= 4, "{rolled} segments");
         assert_eq!(layout.compact(|_| 1), None);
@@ -285,7 +288,7 @@ mod tests {
             let hard = HardState { commit, ..HardState::default() };
             layout.entry(1, &Entry { data: vec![1; 900].into(), ..entry(commit) }, commit);
             layout.hard(1, &hard);
-            layout.close_batch(Sync::Cycle);
+            layout.close_batch(SyncMode::Cycle);
         }
         let begins = layout.jobs.iter().filter_map(|job| match job {
             Job::Roll { data, .. } => Some(data),
@@ -321,12 +324,12 @@ mod tests {
                 for len in batch {
                     index += 1;
                     let data: bytes::Bytes = vec![1; len].into();
-                    let context = crate::chain::seal(&[], crc32fast::hash(&data));
+                    let context = crate::chain::prefix_crc(&[], crc32fast::hash(&data));
                     let entry = Entry { data, context, ..entry(index) };
                     places.push((index, layout.entry(1, &entry, index)));
                 }
                 layout.hard(1, &HardState { commit: index, ..HardState::default() });
-                layout.close_batch(Sync::Cycle);
+                layout.close_batch(SyncMode::Cycle);
             }
             let mut files: BTreeMap<u64, Chunks> = BTreeMap::new();
             for job in &layout.jobs {
@@ -347,7 +350,7 @@ mod tests {
                 while let Some(record) = decode(&mut reader, 5).unwrap() {
                     if let Record::Entry { entry, .. } = record {
                         let end = reader.position();
-                        found.push((entry.index, Place { segment: *segment, end }));
+                        found.push((entry.index, WalLocation { segment: *segment, end }));
                         entries += 1;
                     }
                 }

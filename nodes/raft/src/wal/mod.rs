@@ -13,4 +13,4 @@ use host::Class;
 /// The I/O class of all WAL writes and fsyncs.
 pub(crate) const WAL: Class = Class("wal");
 /// The temporary name of a new segment until its initial records are durable.
-pub(crate) const BEGUN: &str = "wal/new";
+pub(crate) const NEW_SEGMENT_PATH: &str = "wal/new";

@@ -15,13 +15,13 @@ use std::io;
 use host::{Chunks, Disk, File, OpenMode};
 use raft::eraftpb::{ConfState, HardState};
 
-use super::codec::{Bad, Owner, Record, decode, decode_with, known_durable, was_durable};
-use super::layout::{Carried, Layout, Segment};
-use super::{BEGUN, WAL};
+use super::codec::{Owner, Record, RecordError, decode, decode_with, known_durable, was_durable};
+use super::layout::{CarriedState, Layout, Segment};
+use super::{NEW_SEGMENT_PATH, WAL};
 use crate::chain::chain_entry;
 use crate::event::wal_file;
 use crate::format::foreign;
-use crate::log::{LogStore, Mark, Place, Slot};
+use crate::log::{LogPosition, LogStore, Slot, WalLocation};
 use crate::plants::Plants;
 use crate::rope::Reader;
 
@@ -30,18 +30,18 @@ pub(crate) struct Recovered {
     pub(crate) layout: Layout,
     pub(crate) logs: BTreeMap<u32, LogStore>,
     /// The segment, offset and length of the truncated tail, if any.
-    pub(crate) cut: Option<(u64, u64, u64)>,
+    pub(crate) truncated: Option<(u64, u64, u64)>,
 }
 
 /// The state of one group during replay.
 #[derive(Default)]
 struct Replay {
     /// The position before the first slot. It is unknown if the log starts in the middle.
-    before: Option<Mark>,
+    before: Option<LogPosition>,
     first: u64,
     slots: VecDeque<Slot>,
     hard: HardState,
-    mark: Option<(Mark, ConfState)>,
+    mark: Option<(LogPosition, ConfState)>,
     /// For the injected bug `replaced_end_returns`: the entries that followed an overwritten entry.
     replaced: Option<VecDeque<Slot>>,
 }
@@ -51,27 +51,27 @@ impl Replay {
         self.first + self.slots.len() as u64 - 1
     }
 
-    fn entry(&mut self, slot: Slot) -> Result<(), Bad> {
+    fn entry(&mut self, slot: Slot) -> Result<(), RecordError> {
         let index = slot.entry.index;
         if self.slots.is_empty() && self.first == 0 && index == 1 {
-            (self.before, self.first) = (Some(Mark::START), 1);
+            (self.before, self.first) = (Some(LogPosition::START), 1);
         }
         let continues = self.first > 0 && index >= self.first && index <= self.last() + 1;
         if !continues {
             if self.first > 0 && index > self.last() && !self.slots.is_empty() {
-                return Err(Bad::Damaged("gap in the entry indices"));
+                return Err(RecordError::Corrupt("gap in the entry indices"));
             }
             self.slots.clear();
             (self.before, self.first) = (None, index);
         }
-        self.spare_behind(index);
+        self.keep_entries_after(index);
         self.slots.truncate((index - self.first) as usize);
         let before = match self.slots.back() {
             Some(slot) => Some(slot.chain),
             None => self.before.map(|m| m.chain),
         };
         if before.is_some_and(|before| chain_entry(before, &slot.entry) != slot.chain) {
-            return Err(Bad::Damaged("entry does not match the hash chain"));
+            return Err(RecordError::Corrupt("entry does not match the hash chain"));
         }
         self.slots.push_back(slot);
         Ok(())
@@ -79,22 +79,22 @@ impl Replay {
 
     /// Injected bug: keeps the entries after `index`, so that an entry overwrites only its own
     /// index, as if the log were a map.
-    fn spare_behind(&mut self, index: u64) {
+    fn keep_entries_after(&mut self, index: u64) {
         let Some(replaced) = &mut self.replaced else { return };
         replaced.retain(|slot| slot.entry.index > index);
-        let behind = self.slots.partition_point(|slot| slot.entry.index <= index);
-        if behind < self.slots.len() {
-            *replaced = self.slots.split_off(behind);
+        let split = self.slots.partition_point(|slot| slot.entry.index <= index);
+        if split < self.slots.len() {
+            *replaced = self.slots.split_off(split);
         }
     }
 
-    fn snapshot(&mut self, mark: Mark, conf: ConfState) {
-        let held = |index: u64| {
+    fn snapshot(&mut self, mark: LogPosition, conf: ConfState) {
+        let term_at = |index: u64| {
             let offset = index.checked_sub(self.first)?;
             self.slots.get(offset as usize).map(|s| s.entry.term)
         };
-        let behind = self.first > 0 && mark.index < self.first;
-        if !behind && held(mark.index) != Some(mark.term) {
+        let precedes_log = self.first > 0 && mark.index < self.first;
+        if !precedes_log && term_at(mark.index) != Some(mark.term) {
             self.slots.clear();
             (self.before, self.first) = (Some(mark), mark.index + 1);
         } else if self.first > 0 && mark.index + 1 == self.first {
@@ -103,13 +103,13 @@ impl Replay {
         self.mark = Some((mark, conf));
     }
 
-    fn finish(mut self, fresh: &ConfState) -> Result<LogStore, String> {
+    fn finish(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
         let mut replaced = self.replaced.take().unwrap_or_default();
         if replaced.front().is_some_and(|slot| slot.entry.index == self.last() + 1) {
             self.slots.append(&mut replaced);
         }
-        let mut log = LogStore::new(fresh.clone());
-        let (mark, conf) = self.mark.unwrap_or((Mark::START, fresh.clone()));
+        let mut log = LogStore::new(initial_conf.clone());
+        let (mark, conf) = self.mark.unwrap_or((LogPosition::START, initial_conf.clone()));
         let first = self.first.max(1);
         if first > mark.index + 1 {
             return Err(format!(
@@ -117,16 +117,16 @@ impl Replay {
                 mark.index
             ));
         }
-        log.recovered_snapshot(mark, conf);
+        log.set_recovered_snapshot(mark, conf);
         let unknown = self.before.is_none() && first > 1;
         log.restart_after(match self.before {
             Some(before) => before,
-            None if unknown => Mark { index: first - 1, term: 0, chain: 0 },
-            None => Mark::START,
+            None if unknown => LogPosition { index: first - 1, term: 0, chain: 0 },
+            None => LogPosition::START,
         });
         log.adopt(self.slots);
         if unknown {
-            log.forget_to(first);
+            log.compact_to(first);
         }
         let mut hard = self.hard;
         hard.commit = hard.commit.max(mark.index).max(log.committed_by_changes());
@@ -140,7 +140,7 @@ impl Replay {
                 log.last()
             ));
         }
-        log.set_hard(hard);
+        log.set_hard_state(hard);
         Ok(log)
     }
 }
@@ -150,19 +150,21 @@ fn damaged(segment: u64, offset: u64, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn refused(segment: u64, offset: u64, bad: &Bad) -> io::Error {
-    match bad {
-        Bad::Damaged(why) => damaged(segment, offset, why),
-        Bad::Foreign => foreign(format!("the record at byte {offset} of {}", wal_file(segment))),
+fn record_error(segment: u64, offset: u64, error: &RecordError) -> io::Error {
+    match error {
+        RecordError::Corrupt(why) => damaged(segment, offset, why),
+        RecordError::UnknownFormat => {
+            foreign(format!("the record at byte {offset} of {}", wal_file(segment)))
+        }
     }
 }
 
 /// Returns the numbers of the stale segments and of the live ones. The live segments are the last
 /// consecutive run. Stale ones remain if a power loss undid their removal.
-async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
+async fn list_segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     let mut numbers = Vec::new();
     for name in disk.list("wal/").await? {
-        if name == BEGUN {
+        if name == NEW_SEGMENT_PATH {
             continue;
         }
         let digits = name.strip_prefix("wal/").unwrap_or(&name);
@@ -173,28 +175,28 @@ async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     }
     numbers.sort_unstable();
     let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
-    let run = numbers.split_off(gap.map_or(0, |g| g + 1));
-    Ok((numbers, run))
+    let live = numbers.split_off(gap.map_or(0, |g| g + 1));
+    Ok((numbers, live))
 }
 
 /// Rejects another node's log before anything in its directory is changed. Using it would violate
 /// that node's votes and acknowledgements.
-fn check_owner(theirs: Owner, own: Owner) -> io::Result<()> {
-    let of = theirs.member;
-    let here = own.member;
-    let text = match (theirs.cluster == own.cluster, of == here) {
+fn check_owner(stored: Owner, own: Owner) -> io::Result<()> {
+    let owner_id = stored.member;
+    let own_id = own.member;
+    let text = match (stored.cluster == own.cluster, owner_id == own_id) {
         (true, true) => return Ok(()),
         // This is far more likely the same node with a longer member list than a node with the same
         // id in another cluster.
         (false, true) => format!(
-            "the log in this directory was created by n{of} with a different list of members or \
+            "the log in this directory was created by n{owner_id} with a different list of members or \
              voters than is configured now"
         ),
         (same, false) => {
             let whose = if same { "this" } else { "another" };
             format!(
-                "the log in this directory belongs to n{of} of {whose} cluster, but this node is \
-                 n{here}"
+                "the log in this directory belongs to n{owner_id} of {whose} cluster, but this node is \
+                 n{own_id}"
             )
         }
     };
@@ -207,51 +209,52 @@ pub(crate) async fn recover(
     disk: &Disk,
     limit: u64,
     groups: &[u32],
-    fresh: &ConfState,
+    initial_conf: &ConfState,
     (salt, owner): (u32, Owner),
     plants: Plants,
 ) -> io::Result<Recovered> {
-    let begin = || Replay {
+    let new_replay = || Replay {
         replaced: plants.replaced_end_returns.then(VecDeque::new),
         ..Replay::default()
     };
-    let mut replay: BTreeMap<u32, Replay> = groups.iter().map(|g| (*g, begin())).collect();
+    let mut replay: BTreeMap<u32, Replay> = groups.iter().map(|g| (*g, new_replay())).collect();
     let mut found = VecDeque::new();
-    let mut cut = None;
-    let (stale, numbers) = segments(disk).await?;
+    let mut truncated = None;
+    let (stale, numbers) = list_segments(disk).await?;
     for (at, number) in numbers.iter().enumerate() {
         let is_last = at + 1 == numbers.len();
         let file = disk.open(&wal_file(*number), OpenMode::Existing).await?;
         let rope = file.read_at(0, file.len().await?).await?;
         let mut segment = Segment { number: *number, bytes: rope.len(), last: BTreeMap::new() };
-        if let Ok(Some(Record::Segment { owner: theirs, .. })) = decode(&mut Reader::new(&rope), 0)
+        if let Ok(Some(Record::Segment { owner: stored, .. })) = decode(&mut Reader::new(&rope), 0)
         {
-            check_owner(theirs, owner)?;
+            check_owner(stored, owner)?;
         }
         let verify = !plants.torn_record_accepted;
-        let mut ends = is_last;
-        if let Err((offset, bad)) = read_segment(&rope, verify, &mut segment, &mut replay) {
-            let torn = is_last && bad != Bad::Foreign && !was_durable(&rope, offset);
+        let mut ends_log = is_last;
+        if let Err((offset, error)) = read_segment(&rope, verify, &mut segment, &mut replay) {
+            let torn =
+                is_last && error != RecordError::UnknownFormat && !was_durable(&rope, offset);
             if !torn && !plants.bad_record_ends_log {
-                return Err(refused(*number, offset, &bad));
+                return Err(record_error(*number, offset, &error));
             }
-            ends = true;
-            cut = Some((*number, offset, rope.len() - offset));
+            ends_log = true;
+            truncated = Some((*number, offset, rope.len() - offset));
             segment.bytes = offset;
             file.truncate(offset).await?;
         }
         if segment.bytes == 0 {
-            if !ends {
+            if !ends_log {
                 return Err(damaged(*number, 0, "the segment is empty but is not the last one"));
             }
             disk.remove(&wal_file(*number)).await?;
             continue;
         }
-        if ends {
+        if ends_log {
             make_durable(disk, &file, &rope.slice(0, segment.bytes), plants).await?;
         }
         found.push_back(segment);
-        if ends {
+        if ends_log {
             // Later segments exist here only with an injected bug.
             remove_all(disk, &numbers[at + 1..]).await?;
             break;
@@ -259,9 +262,9 @@ pub(crate) async fn recover(
     }
     let carried = replay
         .iter()
-        .map(|(g, r)| (*g, Carried { hard: r.hard.clone(), mark: r.mark.clone() }))
+        .map(|(g, r)| (*g, CarriedState { hard: r.hard.clone(), mark: r.mark.clone() }))
         .collect();
-    let finish = |(group, replay): (u32, Replay)| match replay.finish(fresh) {
+    let finish = |(group, replay): (u32, Replay)| match replay.finish(initial_conf) {
         Ok(log) => Ok((group, log)),
         Err(why) => {
             let text = format!("cannot recover the log of group {group}: {why}");
@@ -271,7 +274,7 @@ pub(crate) async fn recover(
     let logs = replay.into_iter().map(finish).collect::<io::Result<_>>()?;
     // Remove stale segments only after recovery has succeeded without them.
     remove_all(disk, &stale).await?;
-    Ok(Recovered { layout: Layout::new(limit, found, carried, salt, owner), logs, cut })
+    Ok(Recovered { layout: Layout::new(limit, found, carried, salt, owner), logs, truncated })
 }
 
 async fn remove_all(disk: &Disk, segments: &[u64]) -> io::Result<()> {
@@ -309,39 +312,41 @@ fn read_segment(
     verify: bool,
     segment: &mut Segment,
     replay: &mut BTreeMap<u32, Replay>,
-) -> Result<(), (u64, Bad)> {
+) -> Result<(), (u64, RecordError)> {
     let mut reader = Reader::new(rope);
     let mut salt = 0;
     loop {
         let offset = reader.position();
-        let at = |bad| (offset, bad);
-        let Some(record) = decode_with(&mut reader, salt, verify).map_err(at)? else {
+        let with_offset = |error| (offset, error);
+        let Some(record) = decode_with(&mut reader, salt, verify).map_err(with_offset)? else {
             return Ok(());
         };
-        let begins = matches!(record, Record::Segment { .. });
-        if begins != (offset == 0) {
-            return Err(at(Bad::Damaged("the segment header is missing or misplaced")));
+        let is_segment_header = matches!(record, Record::Segment { .. });
+        if is_segment_header != (offset == 0) {
+            return Err(with_offset(RecordError::Corrupt(
+                "the segment header is missing or misplaced",
+            )));
         }
         match record {
-            Record::Segment { segment: number, salt: theirs, .. } => {
+            Record::Segment { segment: number, salt: stored, .. } => {
                 if number != segment.number {
-                    return Err(at(Bad::Damaged(
+                    return Err(with_offset(RecordError::Corrupt(
                         "the segment number does not match the file name",
                     )));
                 }
-                salt = theirs;
+                salt = stored;
             }
             Record::Entry { group, entry, chain } => {
                 let greatest = segment.last.entry(group).or_default();
                 *greatest = entry.index.max(*greatest);
-                let place = Place { segment: segment.number, end: reader.position() };
-                let slot = Slot { entry, chain, place };
-                replay.entry(group).or_default().entry(slot).map_err(at)?;
+                let place = WalLocation { segment: segment.number, end: reader.position() };
+                let slot = Slot { entry, chain, location: place };
+                replay.entry(group).or_default().entry(slot).map_err(with_offset)?;
             }
             Record::Hard { group, hard } => {
                 let known = &mut replay.entry(group).or_default().hard;
                 if hard.term < known.term {
-                    return Err(at(Bad::Damaged("the term decreases")));
+                    return Err(with_offset(RecordError::Corrupt("the term decreases")));
                 }
                 *known = hard;
             }

@@ -5,7 +5,7 @@ use super::super::codec::Encoder;
 use super::*;
 use crate::chain::{GENESIS, chain_entry};
 use raft::eraftpb::Entry;
-use test_machine::{TestMachine, at_once};
+use test_machine::{TestMachine, poll_once};
 
 fn entry(index: u64, term: u64) -> Entry {
     let mut e = Entry::default();
@@ -18,7 +18,7 @@ fn slots(from: u64, to: u64, term: u64, mut chain: u64) -> Vec<Slot> {
         .map(|index| {
             let entry = entry(index, term);
             chain = chain_entry(chain, &entry);
-            Slot { entry, chain, place: Place::default() }
+            Slot { entry, chain, location: WalLocation::default() }
         })
         .collect()
 }
@@ -36,7 +36,7 @@ fn a_later_entry_truncates() {
     let mut replay = replayed(first);
     second.into_iter().for_each(|s| replay.entry(s).unwrap());
     let log = replay.finish(&ConfState::default()).unwrap();
-    assert_eq!((log.last(), log.mark(4).unwrap().term), (4, 2));
+    assert_eq!((log.last(), log.position_at(4).unwrap().term), (4, 2));
 }
 
 #[test]
@@ -53,25 +53,25 @@ fn gap_or_broken_hash_chain_is_corruption() {
 fn a_log_that_begins_in_the_middle_needs_its_snapshot() {
     let all = slots(1, 9, 1, GENESIS);
     let tail = all[4..].to_vec();
-    let fresh = ConfState::default();
-    assert!(replayed(tail.clone()).finish(&fresh).is_err());
+    let initial_conf = ConfState::default();
+    assert!(replayed(tail.clone()).finish(&initial_conf).is_err());
     let mut replay = replayed(tail);
-    let mark = Mark { index: 7, term: 1, chain: all[6].chain };
-    replay.snapshot(mark, fresh.clone());
-    let log = replay.finish(&fresh).unwrap();
-    assert_eq!((log.first(), log.last(), log.hard().commit), (6, 9, 7));
-    assert_eq!(log.mark(5).unwrap().term, 1);
+    let mark = LogPosition { index: 7, term: 1, chain: all[6].chain };
+    replay.snapshot(mark, initial_conf.clone());
+    let log = replay.finish(&initial_conf).unwrap();
+    assert_eq!((log.first(), log.last(), log.hard_state().commit), (6, 9, 7));
+    assert_eq!(log.position_at(5).unwrap().term, 1);
 }
 
 #[test]
 fn an_installed_snapshot_replaces_the_log() {
-    let fresh = ConfState::default();
+    let initial_conf = ConfState::default();
     let mut replay = replayed(slots(1, 5, 1, GENESIS));
-    let mark = Mark { index: 100, term: 3, chain: 77 };
-    replay.snapshot(mark, fresh.clone());
+    let mark = LogPosition { index: 100, term: 3, chain: 77 };
+    replay.snapshot(mark, initial_conf.clone());
     slots(101, 103, 3, 77).into_iter().for_each(|s| replay.entry(s).unwrap());
-    let log = replay.finish(&fresh).unwrap();
-    assert_eq!((log.first(), log.last(), log.snapshot_mark()), (101, 103, mark));
+    let log = replay.finish(&initial_conf).unwrap();
+    assert_eq!((log.first(), log.last(), log.snapshot_position()), (101, 103, mark));
 }
 
 #[test]
@@ -96,14 +96,14 @@ fn segment_is_read_up_to_first_bad_record() {
 #[test]
 fn empty_log_starts_at_index_one() {
     let log = Replay::default().finish(&ConfState::default()).unwrap();
-    assert_eq!((log.first(), log.last(), log.mark(0)), (1, 0, Some(Mark::START)));
+    assert_eq!((log.first(), log.last(), log.position_at(0)), (1, 0, Some(LogPosition::START)));
 }
 
 #[test]
 fn a_commit_index_without_its_entries_is_a_lost_tail() {
     let mut replay = replayed(slots(1, 5, 1, GENESIS));
     replay.hard.commit = 5;
-    assert_eq!(replay.finish(&ConfState::default()).unwrap().hard().commit, 5);
+    assert_eq!(replay.finish(&ConfState::default()).unwrap().hard_state().commit, 5);
     let mut replay = replayed(slots(1, 5, 1, GENESIS));
     replay.hard.commit = 6;
     let why = replay.finish(&ConfState::default()).err().unwrap();
@@ -115,11 +115,12 @@ fn membership_change_implies_previous_one_is_committed() {
     let changes = |at: &[u64]| {
         let mut slots = slots(1, 9, 1, GENESIS);
         for slot in slots.iter_mut().filter(|s| at.contains(&s.entry.index)) {
-            slot.entry = Entry { index: slot.entry.index, term: 1, ..crate::members::leave() };
+            slot.entry =
+                Entry { index: slot.entry.index, term: 1, ..crate::members::leave_joint() };
         }
         let mut replay = replayed(slots);
         replay.hard.commit = 2;
-        replay.finish(&ConfState::default()).unwrap().hard().commit
+        replay.finish(&ConfState::default()).unwrap().hard_state().commit
     };
     assert_eq!((changes(&[]), changes(&[7])), (2, 2));
     assert_eq!((changes(&[4, 7]), changes(&[3, 5, 8])), (4, 5));
@@ -128,9 +129,11 @@ fn membership_change_implies_previous_one_is_committed() {
 const OWNER: Owner = Owner { cluster: 77, member: 1 };
 
 fn boot(machine: &TestMachine, owner: Owner) -> Option<io::Result<Recovered>> {
-    let fresh = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
+    let initial_conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
     let disk = machine.host().disk();
-    at_once(async { recover(&disk, 1000, &[1], &fresh, (9, owner), Plants::default()).await })
+    poll_once(async {
+        recover(&disk, 1000, &[1], &initial_conf, (9, owner), Plants::default()).await
+    })
 }
 
 /// Encodes a segment with one hard state and the given entries.
@@ -144,57 +147,57 @@ fn segment(number: u64, commit: u64, slots: &[Slot]) -> Vec<u8> {
 
 /// Returns WAL directories as a power loss can leave them, each with the last index that must be
 /// recovered.
-fn folders() -> Vec<(&'static str, u64, TestMachine)> {
+fn crashed_directories() -> Vec<(&'static str, u64, TestMachine)> {
     let all = slots(1, 9, 2, GENESIS);
     let one = segment(1, 0, &all[..4]);
     let two = segment(2, 4, &all[4..8]);
     let three = segment(3, 8, &all[8..]);
-    let folder = |files: &[(u64, &[u8])]| {
+    let directory = |files: &[(u64, &[u8])]| {
         let machine = TestMachine::new();
         files.iter().for_each(|(number, bytes)| machine.put(&wal_file(*number), bytes));
         machine
     };
     vec![
-        ("intact", 8, folder(&[(1, &one), (2, &two)])),
-        ("a torn tail", 7, folder(&[(1, &one), (2, &two[..two.len() - 5])])),
-        ("a torn segment header", 8, folder(&[(1, &one), (2, &two), (3, &three[..60])])),
-        ("an empty last segment", 8, folder(&[(1, &one), (2, &two), (3, &[])])),
+        ("intact", 8, directory(&[(1, &one), (2, &two)])),
+        ("a torn tail", 7, directory(&[(1, &one), (2, &two[..two.len() - 5])])),
+        ("a torn segment header", 8, directory(&[(1, &one), (2, &two), (3, &three[..60])])),
+        ("an empty last segment", 8, directory(&[(1, &one), (2, &two), (3, &[])])),
         ("a stale segment and a torn tail", 9, {
             // The segment before the gap was removed, but a power loss undid the removal.
             let torn = [&segment(8, 4, &all[4..])[..], &[9; 20]].concat();
-            folder(&[(2, &two), (7, &segment(7, 0, &all[..4])), (8, &torn)])
+            directory(&[(2, &two), (7, &segment(7, 0, &all[..4])), (8, &torn)])
         }),
     ]
 }
 
 fn state(found: &Recovered) -> impl PartialEq + std::fmt::Debug + use<> {
     let log = &found.logs[&1];
-    let entries: Vec<_> = (log.first()..=log.last()).map(|i| log.mark(i)).collect();
-    (entries, log.hard().clone(), log.snapshot_mark(), found.layout.segments())
+    let entries: Vec<_> = (log.first()..=log.last()).map(|i| log.position_at(i)).collect();
+    (entries, log.hard_state().clone(), log.snapshot_position(), found.layout.segments())
 }
 
 #[test]
 fn recovery_interrupted_at_any_point_can_be_repeated() {
-    for (what, last, folder) in folders() {
-        let expected = boot(&folder.after(false), OWNER).unwrap().unwrap();
-        assert_eq!(expected.logs[&1].last(), last, "{what}");
+    for (case, last, directory) in crashed_directories() {
+        let expected = boot(&directory.after(false), OWNER).unwrap().unwrap();
+        assert_eq!(expected.logs[&1].last(), last, "{case}");
         for power_loss in [false, true] {
             let mut budget = 0;
             loop {
-                let stopped = folder.after(false).with_budget(budget);
-                let through = boot(&stopped, OWNER).is_some();
+                let stopped = directory.after(false).with_budget(budget);
+                let completed = boot(&stopped, OWNER).is_some();
                 let after = stopped.after(power_loss);
                 let again = boot(&after, OWNER).unwrap().unwrap();
-                assert_eq!(state(&again), state(&expected), "{what}, after {budget} operations");
+                assert_eq!(state(&again), state(&expected), "{case}, after {budget} operations");
                 // The recovered state is durable, so it survives another power loss.
                 let last = boot(&after.after(true), OWNER).unwrap().unwrap();
-                assert_eq!(state(&last), state(&expected), "{what}, once more");
+                assert_eq!(state(&last), state(&expected), "{case}, once more");
                 budget += 1;
-                if through {
+                if completed {
                     break;
                 }
             }
-            assert!(budget > 5, "{what}");
+            assert!(budget > 5, "{case}");
         }
     }
 }
@@ -202,10 +205,10 @@ fn recovery_interrupted_at_any_point_can_be_repeated() {
 #[test]
 fn log_of_another_node_is_rejected() {
     let refused = |owner| {
-        let folder = folders().pop().expect("some").2;
-        let before = folder.files();
-        let why = boot(&folder, owner).unwrap().err().expect("refused");
-        assert_eq!(folder.files(), before, "nothing was changed");
+        let directory = crashed_directories().pop().expect("some").2;
+        let before = directory.files();
+        let why = boot(&directory, owner).unwrap().err().expect("refused");
+        assert_eq!(directory.files(), before, "nothing was changed");
         why.to_string()
     };
     assert_eq!(
@@ -224,7 +227,7 @@ fn log_of_another_node_is_rejected() {
 }
 
 /// Applies `change` to the record at offset `at` and recomputes its header CRC with `salt`.
-fn changed(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8])) {
+fn modify_record(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8])) {
     let context = u32::from_le_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize;
     let record = &mut bytes[at..at + 48 + context];
     change(record);
@@ -254,7 +257,7 @@ fn record_from_another_version_is_reported_and_left_unchanged() {
     for (number, (at, salt, change)) in cases.into_iter().enumerate() {
         let mut two = two.clone();
         let machine = TestMachine::new();
-        changed(&mut two, at, salt, change);
+        modify_record(&mut two, at, salt, change);
         machine.put(&wal_file(1), &one);
         machine.put(&wal_file(2), &two);
         let before = machine.files();
@@ -273,10 +276,10 @@ fn record_from_another_version_is_reported_and_left_unchanged() {
 
 #[test]
 fn corruption_before_record_from_another_version_is_not_a_torn_tail() {
-    let (mut bytes, ends) = stamped(0);
+    let (mut bytes, ends) = segment_with_lag(0);
     bytes[ends[2] - 300..ends[2] - 100].fill(0);
     for at in &ends[2..5] {
-        changed(&mut bytes, *at, 5, |record| record[4] = 9);
+        modify_record(&mut bytes, *at, 5, |record| record[4] = 9);
     }
     let why = boot(&on_disk(&bytes), OWNER).unwrap().err().expect("refused").to_string();
     assert!(why.starts_with("wal/00000001 is damaged at byte"), "{why}");
@@ -316,27 +319,27 @@ fn missing_or_empty_segment_is_rejected_and_nothing_is_removed() {
 
 /// Encodes a batch of one entry, as if the preceding `unsynced_bytes` bytes were not known to be
 /// durable.
-fn batch(slot: &Slot, since: u64) -> Vec<u8> {
+fn batch(slot: &Slot, unsynced_bytes: u64) -> Vec<u8> {
     let mut encoder = Encoder::new(5);
-    encoder.set_since(since);
+    encoder.set_unsynced_bytes(unsynced_bytes);
     encoder.entry(1, &slot.entry, slot.chain);
     encoder.finish().to_bytes().to_vec()
 }
 
 /// Encodes a segment of 600-byte entries, one per batch. Each batch records all but the last
 /// `unsynced_batches` batches before it as durable.
-fn stamped(unsure: u64) -> (Vec<u8>, Vec<usize>) {
+fn segment_with_lag(unsynced_batches: u64) -> (Vec<u8>, Vec<usize>) {
     let mut bytes = segment(1, 0, &[]);
     let mut ends = Vec::new();
     let mut chain = GENESIS;
     for index in 1..=6 {
         let data = bytes::Bytes::from(vec![7; 600]);
-        let context = crate::chain::seal(&[], crc32fast::hash(&data));
+        let context = crate::chain::prefix_crc(&[], crc32fast::hash(&data));
         let entry = Entry { index, term: 2, data, context, ..Entry::default() };
         chain = chain_entry(chain, &entry);
-        let slot = Slot { entry, chain, place: Place::default() };
+        let slot = Slot { entry, chain, location: WalLocation::default() };
         let len = batch(&slot, 0).len() as u64;
-        bytes.extend(batch(&slot, unsure.min(index - 1) * len));
+        bytes.extend(batch(&slot, unsynced_batches.min(index - 1) * len));
         ends.push(bytes.len());
     }
     (bytes, ends)
@@ -350,21 +353,21 @@ fn on_disk(bytes: &[u8]) -> TestMachine {
 
 #[test]
 fn hole_is_corruption_only_if_later_record_shows_it_durable() {
-    for unsure in [1, 2] {
-        let (whole, ends) = stamped(unsure as u64);
+    for unsynced_batches in [1, 2] {
+        let (whole, ends) = segment_with_lag(unsynced_batches as u64);
         for bad in 0..6 {
             let mut bytes = whole.clone();
             bytes[ends[bad] - 300..ends[bad] - 100].fill(0);
             let found = boot(&on_disk(&bytes), OWNER).unwrap();
             // Distances are rounded up to sectors, so the recorded durable prefix is slightly too
             // short.
-            if bad + unsure + 1 < 6 {
-                assert!(found.is_err(), "hole in batch {bad}, with {unsure} unsynced");
-            } else if bad + unsure >= 6 {
+            if bad + unsynced_batches + 1 < 6 {
+                assert!(found.is_err(), "hole in batch {bad}, with {unsynced_batches} unsynced");
+            } else if bad + unsynced_batches >= 6 {
                 assert_eq!(
                     found.unwrap().logs[&1].last(),
                     bad as u64,
-                    "hole in batch {bad}, with {unsure} unsynced"
+                    "hole in batch {bad}, with {unsynced_batches} unsynced"
                 );
             }
         }
@@ -373,7 +376,7 @@ fn hole_is_corruption_only_if_later_record_shows_it_durable() {
 
 #[test]
 fn recovery_overwrites_no_durable_byte() {
-    let (bytes, ends) = stamped(1);
+    let (bytes, ends) = segment_with_lag(1);
     let known = known_durable(&Chunks::from(bytes.clone()), bytes.len() as u64);
     assert!(known > ends[3] as u64 - 512 && known <= ends[4] as u64, "{known} {ends:?}");
     let machine = on_disk(&bytes);
@@ -384,8 +387,8 @@ fn recovery_overwrites_no_durable_byte() {
 
 #[test]
 fn unfinished_segment_is_ignored() {
-    let (bytes, _) = stamped(1);
+    let (bytes, _) = segment_with_lag(1);
     let machine = on_disk(&bytes);
-    machine.put(crate::wal::BEGUN, &[3; 100]);
+    machine.put(crate::wal::NEW_SEGMENT_PATH, &[3; 100]);
     assert_eq!(boot(&machine, OWNER).unwrap().unwrap().logs[&1].last(), 6);
 }

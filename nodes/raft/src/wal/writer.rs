@@ -24,20 +24,20 @@ use std::time::Duration;
 
 use host::{Chunks, File, Host, Mono, OpenMode, Thread, is_full};
 
-use super::layout::{Job, Sync};
-use super::{BEGUN, WAL};
+use super::layout::{Job, SyncMode};
+use super::{NEW_SEGMENT_PATH, WAL};
 use crate::driver::Input;
 use crate::event::{RaftEvent, wal_file};
 use crate::mailbox::Mailbox;
 use crate::plants::Plants;
 
 /// Pause between two attempts to write to a full disk.
-const ROOM_PAUSE: Duration = Duration::from_millis(50);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of retained segments whose files stay open. Others are opened for each fsync.
-const KEPT_OPEN: usize = 256;
+const MAX_OPEN_SEGMENTS: usize = 256;
 
 /// The segment that is open for appending.
-struct Open {
+struct OpenSegment {
     segment: u64,
     file: File,
     len: u64,
@@ -45,7 +45,7 @@ struct Open {
 
 /// When a batch other than a vote counts as stored and can be acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Acks {
+pub(crate) enum AckMode {
     /// Once it is fsynced.
     Synced,
     /// Once it is written.
@@ -54,21 +54,21 @@ pub(crate) enum Acks {
 
 /// When the log is fsynced, and whether acknowledgements wait for it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cycle {
+pub(crate) struct SyncPolicy {
     /// The time between fsyncs; zero means as soon as there is data.
     pub(crate) interval: Duration,
-    pub(crate) acks: Acks,
+    pub(crate) acks: AckMode,
     /// Whether pending batches share one fsync.
-    pub(crate) shared: bool,
+    pub(crate) group_commit: bool,
 }
 
 /// A background fsync: the last batch that it covers, and its future.
-type Flushing = (u64, Pin<Box<dyn Future<Output = io::Result<()>> + Send>>);
+type BackgroundFlush = (u64, Pin<Box<dyn Future<Output = io::Result<()>> + Send>>);
 
 /// A unit of disk work, which is retried as a whole if it fails.
 enum Step {
     Append(Chunks),
-    Begin { segment: u64, data: Chunks },
+    StartSegment { segment: u64, data: Chunks },
     Remove(u64),
     Flush,
 }
@@ -77,25 +77,25 @@ enum Step {
 pub(crate) struct Writer {
     host: Host,
     thread: Thread,
-    cycle: Cycle,
+    policy: SyncPolicy,
     /// The time from which fsync intervals are counted.
     boot: Mono,
     /// The time when the next fsync is due, if one is needed.
-    owed: Option<Mono>,
-    flushing: Option<Flushing>,
+    sync_due: Option<Mono>,
+    flushing: Option<BackgroundFlush>,
     /// The last batch written, the last reported as durable, and the last reported in any way.
-    through: u64,
-    durable: u64,
-    reported: u64,
+    last_written: u64,
+    last_durable: u64,
+    last_reported: u64,
     /// How long to wait for disk space before notifying the consensus loop.
-    patience: Duration,
-    open: Option<Open>,
+    disk_full_timeout: Duration,
+    open: Option<OpenSegment>,
     /// The segments that every flush fsyncs in addition to the current one, with their files if
     /// open. `None` if a flush fsyncs only the current segment.
-    kept: Option<BTreeMap<u64, Option<File>>>,
+    retained: Option<BTreeMap<u64, Option<File>>>,
     steps: VecDeque<Step>,
     /// Jobs that arrived while the disk was full, or that need their own fsync.
-    later: Vec<Job>,
+    deferred: Vec<Job>,
     jobs: Mailbox<Job>,
     inbox: Mailbox<Input>,
     /// Injected bug: a failed fsync is treated as successful.
@@ -104,7 +104,7 @@ pub(crate) struct Writer {
 
 /// Wraps an fsync error so that it is never retried, even if the disk is full. A retry would
 /// falsely report success.
-fn unsynced(error: io::Error) -> io::Error {
+fn fsync_error(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}"))
 }
 
@@ -114,26 +114,27 @@ impl Writer {
     pub(crate) fn new(
         host: &Host,
         thread: &Thread,
-        (cycle, patience): (Cycle, Duration),
-        kept: Option<Vec<u64>>,
+        (policy, disk_full_timeout): (SyncPolicy, Duration),
+        retained: Option<Vec<u64>>,
         jobs: &Mailbox<Job>,
         inbox: &Mailbox<Input>,
     ) -> Writer {
         Writer {
             host: host.clone(),
             thread: thread.clone(),
-            cycle,
+            policy,
             boot: host.now(),
-            owed: None,
+            sync_due: None,
             flushing: None,
-            through: 0,
-            durable: 0,
-            reported: 0,
-            patience,
+            last_written: 0,
+            last_durable: 0,
+            last_reported: 0,
+            disk_full_timeout,
             open: None,
-            kept: kept.map(|kept| kept.into_iter().map(|segment| (segment, None)).collect()),
+            retained: retained
+                .map(|retained| retained.into_iter().map(|segment| (segment, None)).collect()),
             steps: VecDeque::new(),
-            later: Vec::new(),
+            deferred: Vec::new(),
             jobs: jobs.clone(),
             inbox: inbox.clone(),
             ignores_errors: Plants::of(host).sync_error_ignored,
@@ -149,38 +150,38 @@ impl Writer {
 
     async fn serve(&mut self) -> io::Result<()> {
         let clock = self.host.clock();
-        let mut round = Vec::new();
+        let mut jobs = Vec::new();
         loop {
-            round.append(&mut self.later);
-            if round.is_empty() && !self.wait(&mut round).await? {
+            jobs.append(&mut self.deferred);
+            if jobs.is_empty() && !self.wait(&mut jobs).await? {
                 break;
             }
-            if !self.cycle.shared && round.len() > 1 {
-                self.later = round.split_off(1);
+            if !self.policy.group_commit && jobs.len() > 1 {
+                self.deferred = jobs.split_off(1);
             }
-            let urgent = self.plan(&mut round) == Sync::Now;
-            let due = self.owed.is_some_and(|owed| owed <= clock.now());
-            let waits = due && (urgent || self.cycle.acks == Acks::Synced);
-            if waits {
-                self.flushed().await?;
+            let urgent = self.plan(&mut jobs) == SyncMode::Now;
+            let due = self.sync_due.is_some_and(|due_at| due_at <= clock.now());
+            let sync_inline = due && (urgent || self.policy.acks == AckMode::Synced);
+            if sync_inline {
+                self.await_background_flush().await?;
                 self.steps.push_back(Step::Flush);
             }
-            if !self.carry_out().await? {
+            if !self.run_steps_with_retry().await? {
                 return Ok(());
             }
-            if waits {
-                self.owed = None;
+            if sync_inline {
+                self.sync_due = None;
             }
             self.report();
-            if due && !waits && self.flushing.is_none() {
-                self.owed = None;
-                self.flushing = Some((self.through, Box::pin(self.flush())));
+            if due && !sync_inline && self.flushing.is_none() {
+                self.sync_due = None;
+                self.flushing = Some((self.last_written, Box::pin(self.flush())));
             }
         }
-        self.flushed().await?;
+        self.await_background_flush().await?;
         self.steps.push_back(Step::Flush);
-        if self.carry_out().await? {
-            self.owed = None;
+        if self.run_steps_with_retry().await? {
+            self.sync_due = None;
             self.report();
         }
         Ok(())
@@ -188,25 +189,25 @@ impl Writer {
 
     /// Waits for jobs, for the next fsync to be due, or for a background fsync to finish. Returns
     /// `false` if the mailbox is closed and empty.
-    async fn wait(&mut self, round: &mut Vec<Job>) -> io::Result<bool> {
-        if self.owed.is_none() && self.flushing.is_none() {
-            return Ok(self.jobs.take(round).await);
+    async fn wait(&mut self, jobs: &mut Vec<Job>) -> io::Result<bool> {
+        if self.sync_due.is_none() && self.flushing.is_none() {
+            return Ok(self.jobs.take(jobs).await);
         }
         let mut alarm = self.host.clock().alarm();
         // Run one fsync at a time. The next one covers later writes.
-        alarm.set(self.owed.filter(|_| self.flushing.is_none()).unwrap_or(Mono::NEVER));
+        alarm.set(self.sync_due.filter(|_| self.flushing.is_none()).unwrap_or(Mono::NEVER));
         std::future::poll_fn(|cx| {
-            if let Some((through, flushing)) = &mut self.flushing
+            if let Some((last_seq, flushing)) = &mut self.flushing
                 && let Poll::Ready(outcome) = flushing.as_mut().poll(cx)
             {
                 if outcome.is_ok() {
-                    self.durable = *through;
-                    let _ = self.inbox.push(Input::Persisted(*through));
+                    self.last_durable = *last_seq;
+                    let _ = self.inbox.push(Input::Persisted(*last_seq));
                 }
                 self.flushing = None;
                 return Poll::Ready(outcome.map(|()| true));
             }
-            match self.jobs.poll_take(cx, round) {
+            match self.jobs.poll_take(cx, jobs) {
                 Poll::Pending => alarm.poll_ring(cx).map(|()| Ok(true)),
                 taken => taken.map(Ok),
             }
@@ -215,7 +216,7 @@ impl Writer {
     }
 
     /// Waits for any background fsync, so that a later successful fsync cannot mask its failure.
-    async fn flushed(&mut self) -> io::Result<()> {
+    async fn await_background_flush(&mut self) -> io::Result<()> {
         match self.flushing.take() {
             Some((_, flushing)) => flushing.await,
             None => Ok(()),
@@ -224,23 +225,23 @@ impl Writer {
 
     /// Reports the last durable or written batch to the consensus loop.
     fn report(&mut self) {
-        let through = self.through;
-        if self.owed.is_none() && self.flushing.is_none() {
-            if std::mem::replace(&mut self.durable, through) < through {
-                let _ = self.inbox.push(Input::Persisted(through));
+        let last_seq = self.last_written;
+        if self.sync_due.is_none() && self.flushing.is_none() {
+            if std::mem::replace(&mut self.last_durable, last_seq) < last_seq {
+                let _ = self.inbox.push(Input::Persisted(last_seq));
             }
-        } else if self.cycle.acks == Acks::Written && self.reported < through {
-            let _ = self.inbox.push(Input::Written(through));
+        } else if self.policy.acks == AckMode::Written && self.last_reported < last_seq {
+            let _ = self.inbox.push(Input::Written(last_seq));
         } else {
             return;
         }
-        self.reported = through;
+        self.last_reported = last_seq;
     }
 
     /// Returns the next fsync interval boundary, at or after the current time.
-    fn cycle_end(&self) -> Mono {
+    fn next_sync_time(&self) -> Mono {
         let now = self.host.now();
-        match host::unit::nanos(self.cycle.interval) {
+        match host::unit::nanos(self.policy.interval) {
             0 => now,
             every => Mono(self.boot.0 + now.0.saturating_sub(self.boot.0).div_ceil(every) * every),
         }
@@ -248,11 +249,11 @@ impl Writer {
 
     /// Converts jobs into steps with as few appends as possible, and schedules the fsync. Returns
     /// the most urgent fsync mode among the jobs.
-    fn plan(&mut self, round: &mut Vec<Job>) -> Sync {
-        let mut urgent = Sync::Later;
+    fn plan(&mut self, jobs: &mut Vec<Job>) -> SyncMode {
+        let mut urgent = SyncMode::Later;
         let mut at = self.open.as_ref().map(|open| (open.segment, open.len));
         let mut pending = Chunks::new();
-        for job in round.drain(..) {
+        for job in jobs.drain(..) {
             match job {
                 Job::Append { segment, offset, data, seq, sync } => {
                     assert_eq!(Some((segment, offset)), at, "batches must be contiguous");
@@ -262,29 +263,31 @@ impl Writer {
                     } else {
                         pending.extend(&data);
                     }
-                    self.through = seq;
+                    self.last_written = seq;
                     urgent = urgent.max(sync);
                 }
                 Job::Roll { segment, data } => {
                     at = Some((segment, data.len()));
-                    self.append_later(std::mem::take(&mut pending));
-                    self.steps.push_back(Step::Begin { segment, data });
+                    self.queue_append(std::mem::take(&mut pending));
+                    self.steps.push_back(Step::StartSegment { segment, data });
                 }
                 Job::Remove { segments } => {
                     self.steps.extend(segments.into_iter().map(Step::Remove));
                 }
             }
         }
-        self.append_later(pending);
+        self.queue_append(pending);
         match urgent {
-            Sync::Later => {}
-            Sync::Cycle => self.owed = self.owed.or_else(|| Some(self.cycle_end())),
-            Sync::Now => self.owed = Some(self.host.now()),
+            SyncMode::Later => {}
+            SyncMode::Cycle => {
+                self.sync_due = self.sync_due.or_else(|| Some(self.next_sync_time()))
+            }
+            SyncMode::Now => self.sync_due = Some(self.host.now()),
         }
         urgent
     }
 
-    fn append_later(&mut self, data: Chunks) {
+    fn queue_append(&mut self, data: Chunks) {
         if !data.is_empty() {
             self.steps.push_back(Step::Append(data));
         }
@@ -292,13 +295,13 @@ impl Writer {
 
     /// Runs all steps, waiting for space if the disk is full. Returns `false` if the node shut down
     /// with steps remaining.
-    async fn carry_out(&mut self) -> io::Result<bool> {
+    async fn run_steps_with_retry(&mut self) -> io::Result<bool> {
         let clock = self.host.clock();
         let mut full_since = None;
-        let mut told = false;
+        let mut notified = false;
         loop {
             let thread = self.thread.clone();
-            match thread.block(self.take_steps()).await {
+            match thread.block(self.run_steps()).await {
                 Ok(()) => break,
                 Err(error) if !is_full(&error) => return Err(error),
                 // Do not wait for an operator during shutdown. The unwritten batches were never
@@ -311,16 +314,16 @@ impl Writer {
             match full_since {
                 None => {
                     full_since = Some(clock.now());
-                    let segment = self.segment_in_need();
+                    let segment = self.blocked_segment();
                     self.host.emit(RaftEvent::DiskFull { group: 0, segment });
                 }
-                Some(since) if !told && clock.now().since(since) >= self.patience => {
-                    told = true;
-                    let _ = self.inbox.push(Input::NoRoom);
+                Some(since) if !notified && clock.now().since(since) >= self.disk_full_timeout => {
+                    notified = true;
+                    let _ = self.inbox.push(Input::DiskFull);
                 }
                 Some(_) => {}
             }
-            clock.sleep(ROOM_PAUSE).await;
+            clock.sleep(DISK_FULL_RETRY_DELAY).await;
             self.bring_removals_forward();
         }
         if let Some(since) = full_since {
@@ -330,9 +333,9 @@ impl Writer {
         Ok(true)
     }
 
-    fn segment_in_need(&self) -> u64 {
+    fn blocked_segment(&self) -> u64 {
         match self.steps.front() {
-            Some(Step::Begin { segment, .. }) => *segment,
+            Some(Step::StartSegment { segment, .. }) => *segment,
             _ => self.open.as_ref().map_or(0, |open| open.segment),
         }
     }
@@ -340,10 +343,10 @@ impl Writer {
     /// Moves segment removals, both planned and newly arrived, ahead of the steps that need space.
     /// This applies only to segments before the open one, which no pending write targets.
     fn bring_removals_forward(&mut self) {
-        self.later.append(&mut self.jobs.take_now());
+        self.deferred.append(&mut self.jobs.take_now());
         let open = self.open.as_ref().map_or(0, |open| open.segment);
         let mut first = Vec::new();
-        for job in &mut self.later {
+        for job in &mut self.deferred {
             if let Job::Remove { segments } = job {
                 first.extend(segments.extract_if(.., |segment| *segment < open));
             }
@@ -357,14 +360,16 @@ impl Writer {
     }
 
     /// Runs steps until all are done or one fails. The failed step and those after it stay queued.
-    async fn take_steps(&mut self) -> io::Result<()> {
+    async fn run_steps(&mut self) -> io::Result<()> {
         while let Some(step) = self.steps.pop_front() {
             let outcome = match &step {
                 Step::Append(data) => self.append(data.clone()).await,
-                Step::Begin { segment, data } => self.begin(*segment, data.clone()).await,
+                Step::StartSegment { segment, data } => {
+                    self.start_segment(*segment, data.clone()).await
+                }
                 Step::Remove(segment) => {
-                    if let Some(kept) = &mut self.kept {
-                        kept.remove(segment);
+                    if let Some(retained) = &mut self.retained {
+                        retained.remove(segment);
                     }
                     self.host.disk().remove(&wal_file(*segment)).await
                 }
@@ -389,35 +394,36 @@ impl Writer {
 
     /// Starts a segment, from scratch if an earlier attempt failed. The file is renamed only once
     /// its initial records are durable, so an unreadable segment is corrupt rather than torn.
-    async fn begin(&mut self, segment: u64, data: Chunks) -> io::Result<()> {
+    async fn start_segment(&mut self, segment: u64, data: Chunks) -> io::Result<()> {
         if let Some(open) = self.open.take_if(|open| open.segment < segment) {
             sync(&open.file, self.ignores_errors).await?;
-            if let Some(kept) = &mut self.kept {
-                let few = kept.values().flatten().count() < KEPT_OPEN;
-                kept.insert(open.segment, few.then_some(open.file));
+            if let Some(retained) = &mut self.retained {
+                let keep_open = retained.values().flatten().count() < MAX_OPEN_SEGMENTS;
+                retained.insert(open.segment, keep_open.then_some(open.file));
             }
         }
         let disk = self.host.disk();
-        let file = disk.open(BEGUN, OpenMode::Fresh).await?;
-        let open = self.open.insert(Open { segment, file: file.clone(), len: 0 });
+        let file = disk.open(NEW_SEGMENT_PATH, OpenMode::Fresh).await?;
+        let open = self.open.insert(OpenSegment { segment, file: file.clone(), len: 0 });
         open.len = data.len();
         let at = file.append(WAL, data).await?;
         assert_eq!(at, 0, "{} should be empty after creation", wal_file(segment));
         sync(&file, self.ignores_errors).await?;
-        disk.rename(BEGUN, &wal_file(segment)).await?;
-        disk.sync_dir().await.map_err(unsynced)
+        disk.rename(NEW_SEGMENT_PATH, &wal_file(segment)).await?;
+        disk.sync_dir().await.map_err(fsync_error)
     }
 
     /// Fsyncs everything written so far.
     fn flush(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
         let disk = self.host.disk();
         let ignores_errors = self.ignores_errors;
-        let kept: Vec<_> = self.kept.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
+        let retained: Vec<_> =
+            self.retained.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
         let open = self.open.as_ref().map(|open| open.file.clone());
         // Segments may be removed during a background fsync.
-        let may_be_gone = self.cycle.acks == Acks::Written;
+        let may_be_gone = self.policy.acks == AckMode::Written;
         async move {
-            for (segment, file) in kept {
+            for (segment, file) in retained {
                 let file = match file {
                     Some(file) => file,
                     None => match disk.open(&wal_file(segment), OpenMode::Existing).await {
@@ -438,7 +444,7 @@ impl Writer {
 async fn sync(file: &File, ignores_errors: bool) -> io::Result<()> {
     match file.sync(WAL).await {
         Err(_) if ignores_errors => Ok(()),
-        outcome => outcome.map_err(unsynced),
+        outcome => outcome.map_err(fsync_error),
     }
 }
 

@@ -14,12 +14,12 @@ use host::Chunks;
 use raft_driver::Image;
 use raft_driver::rope::{Numbers, Reader};
 
-use super::{Table, items, put_item, take_item};
+use super::{Table, item_count, put_item, take_item};
 use crate::command::MAX_KEY;
 use crate::session::{self, Sessions};
 
 /// The size of a delta's header in bytes.
-const HEAD: u64 = 40;
+const HEADER_LEN: u64 = 40;
 
 impl Table {
     /// Makes the current index the earliest base for deltas, and forgets the keys deleted so far.
@@ -35,25 +35,25 @@ impl Table {
             return None;
         }
         // Injected bug: changes are found only by scanning versions, and deleted keys have none.
-        let told = !self.plants.delta_skips_removed;
-        let removed = || self.removed.iter().filter(|(_, at)| **at > since && told);
+        let include_removed = !self.plants.delta_skips_removed;
+        let removed = || self.removed.iter().filter(|(_, at)| **at > since && include_removed);
         let changed = || self.items.iter().filter(|(_, item)| item.version > since);
         let mut image = Image::new();
-        let mut flat = BytesMut::new();
-        flat.put_u64_le(changed().count() as u64);
-        flat.put_u64_le(self.index);
-        flat.put_u64_le(self.kept_sessions() as u64);
-        flat.put_u64_le(since);
-        flat.put_u64_le(removed().count() as u64);
-        if self.kept_sessions() > 0 {
-            self.sessions.encode(&mut flat);
+        let mut buffer = BytesMut::new();
+        buffer.put_u64_le(changed().count() as u64);
+        buffer.put_u64_le(self.index);
+        buffer.put_u64_le(self.snapshot_session_count() as u64);
+        buffer.put_u64_le(since);
+        buffer.put_u64_le(removed().count() as u64);
+        if self.snapshot_session_count() > 0 {
+            self.sessions.encode(&mut buffer);
         }
         for (key, _) in removed() {
-            flat.put_u32_le(key.len() as u32);
-            flat.put_slice(key);
+            buffer.put_u32_le(key.len() as u32);
+            buffer.put_slice(key);
         }
-        changed().for_each(|(key, item)| put_item(&mut image, &mut flat, key, item));
-        image.push(flat.freeze());
+        changed().for_each(|(key, item)| put_item(&mut image, &mut buffer, key, item));
+        image.push(buffer.freeze());
         Some(image)
     }
 
@@ -61,9 +61,9 @@ impl Table {
     /// unusable.
     pub(crate) fn patch(&mut self, delta: &Chunks) -> Option<()> {
         let mut reader = Reader::new(delta);
-        let head = reader.take(HEAD)?;
+        let head = reader.take(HEADER_LEN)?;
         let mut n = Numbers(&head);
-        let count = items(n.u64()?)?;
+        let count = item_count(n.u64()?)?;
         let index = n.u64()?;
         let sessions = n.u64()?;
         let since = n.u64()?;

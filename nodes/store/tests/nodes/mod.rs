@@ -9,7 +9,7 @@ use host::settings::Settings;
 use host::{Addr, Member, Members};
 use tokio::sync::oneshot;
 
-pub const WITHIN: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node, and a receiver for the result of its `run`.
 pub struct Node {
@@ -49,7 +49,7 @@ pub fn members(count: usize) -> Members {
 }
 
 /// Creates an empty temporary directory.
-pub fn folder(name: &str) -> PathBuf {
+pub fn temp_dir(name: &str) -> PathBuf {
     let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).unwrap();

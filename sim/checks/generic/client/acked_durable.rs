@@ -25,52 +25,52 @@ use std::collections::{BTreeMap, BTreeSet};
 use seed::check::{Check, Excused, Fact, Finding, View};
 use seed::event::{ClientEvent, OpEnd};
 use seed::evidence::{Evidence, MistakeKind};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::always;
-use crate::generic::client::history::{ByClient, Level};
+use crate::common::entry::always;
+use crate::generic::client::history::{ByClientKind, Level};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
      power)",
-    |argument| ByClient::<AckedDurable>::make(argument, Level::Durable),
+    |argument| ByClientKind::<AckedDurable>::make(argument, Level::Durable),
 );
 
 /// Identifies an operation: (client's host, operation number).
-type Op = (usize, u64);
+type OpId = (usize, u64);
 
 /// The effect of a write on its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Left {
+enum Effect {
     Value(u64),
-    Nothing,
+    Delete,
 }
 
-impl Left {
-    fn show(self) -> String {
+impl Effect {
+    fn describe(self) -> String {
         match self {
-            Left::Value(value) => show(value),
-            Left::Nothing => "a delete".into(),
+            Effect::Value(value) => describe_value(value),
+            Effect::Delete => "a delete".into(),
         }
     }
 }
 
 /// An acknowledged write.
 #[derive(Clone, Copy)]
-struct Acked {
+struct AckedWrite {
     version: u64,
-    left: Left,
+    effect: Effect,
 }
 
 #[derive(Default)]
-struct Key {
+struct KeyState {
     /// The newest acknowledged write.
-    acked: Option<Acked>,
+    acked: Option<AckedWrite>,
     /// The values that the key may hold, each with the version at which it was acknowledged. The
     /// version is 0 if the write was not acknowledged or the response had none.
-    possible: BTreeMap<u64, u64>,
+    possible_values: BTreeMap<u64, u64>,
     /// The number of deletes that are in flight or have an unknown outcome.
-    may_delete: u64,
+    possible_deletes: u64,
     /// The number of acknowledged writes.
     acknowledgements: u64,
     /// Whether a client read the key back, or tried to.
@@ -80,26 +80,26 @@ struct Key {
 /// Tracks the acknowledged and possible writes of every key.
 #[derive(Default)]
 struct AckedDurable {
-    keys: BTreeMap<String, Key>,
+    keys: BTreeMap<String, KeyState>,
     /// The writes in flight, with their keys.
-    open: BTreeMap<Op, (String, Left)>,
+    in_flight: BTreeMap<OpId, (String, Effect)>,
     /// Keys with an acknowledged write that were unreadable because the cluster had not recovered.
     unread: BTreeSet<String>,
 }
 
-impl Key {
-    fn acknowledges(&mut self, name: &str, write: Acked) -> Result<(), String> {
+impl KeyState {
+    fn acknowledge(&mut self, name: &str, write: AckedWrite) -> Result<(), String> {
         self.acknowledgements += 1;
-        match write.left {
-            Left::Value(value) => {
-                self.possible.insert(value, write.version);
+        match write.effect {
+            Effect::Value(value) => {
+                self.possible_values.insert(value, write.version);
             }
-            Left::Nothing => self.may_delete -= 1,
+            Effect::Delete => self.possible_deletes -= 1,
         }
         match &self.acked {
             Some(newest) if write.version > 0 && newest.version == write.version => {
-                let one = newest.left.show();
-                let other = write.left.show();
+                let one = newest.effect.describe();
+                let other = write.effect.describe();
                 let version = write.version;
                 Err(format!(
                     "{one} and {other} were both acknowledged as version {version} of {name}"
@@ -113,43 +113,45 @@ impl Key {
         }
     }
 
-    fn is_missing(&self, name: &str) -> Result<(), String> {
+    fn check_missing(&self, name: &str) -> Result<(), String> {
         match self.acked {
-            Some(Acked { version, left: Left::Value(_) }) if self.may_delete == 0 => {
+            Some(AckedWrite { version, effect: Effect::Value(_) })
+                if self.possible_deletes == 0 =>
+            {
                 Err(format!("{name}, acknowledged as version {version}, is missing"))
             }
             _ => Ok(()),
         }
     }
 
-    fn is(&self, name: &str, (version, value): (u64, u64)) -> Result<(), String> {
-        let what = show(value);
-        let Some(known) = self.possible.get(&value).copied() else {
+    fn check_value(&self, name: &str, (version, value): (u64, u64)) -> Result<(), String> {
+        let description = describe_value(value);
+        let Some(acked_version) = self.possible_values.get(&value).copied() else {
             return Err(match value {
                 u64::MAX => format!("{name} reads as something that no client wrote"),
                 _ => format!(
-                    "{name} reads as {what}, but that write had failed or was never requested"
+                    "{name} reads as {description}, but that write had failed or was never requested"
                 ),
             });
         };
-        if let Some(Acked { version: promised, left }) = self.acked {
-            if version < promised {
-                let how = if left == Left::Nothing { "deleted in " } else { "" };
+        if let Some(AckedWrite { version: newest_version, effect }) = self.acked {
+            if version < newest_version {
+                let how = if effect == Effect::Delete { "deleted in " } else { "" };
                 return Err(format!(
-                    "{name}, acknowledged as {how}version {promised}, reads as version {version}"
+                    "{name}, acknowledged as {how}version {newest_version}, reads as version {version}"
                 ));
             }
-            if version == promised && left != Left::Value(value) {
-                let left = left.show();
+            if version == newest_version && effect != Effect::Value(value) {
+                let effect = effect.describe();
                 return Err(format!(
-                    "{name} reads as {what} in version {version}, in which {left} was acknowledged"
+                    "{name} reads as {description} in version {version}, in which {effect} was acknowledged"
                 ));
             }
         }
-        if known > 0 && known != version {
+        if acked_version > 0 && acked_version != version {
             return Err(format!(
-                "{name} reads as {what} in version {version}, but that value was acknowledged as \
-                 version {known}"
+                "{name} reads as {description} in version {version}, but that value was acknowledged as \
+                 version {acked_version}"
             ));
         }
         Ok(())
@@ -157,46 +159,46 @@ impl Key {
 }
 
 impl AckedDurable {
-    fn asks(&mut self, op: Op, name: &str, left: Left) {
-        self.open.insert(op, (name.to_string(), left));
+    fn on_invoke(&mut self, op: OpId, name: &str, effect: Effect) {
+        self.in_flight.insert(op, (name.to_string(), effect));
         let key = self.keys.entry(name.to_string()).or_default();
-        match left {
-            Left::Value(value) => {
-                key.possible.insert(value, 0);
+        match effect {
+            Effect::Value(value) => {
+                key.possible_values.insert(value, 0);
             }
-            Left::Nothing => key.may_delete += 1,
+            Effect::Delete => key.possible_deletes += 1,
         }
     }
 
-    fn learns(&mut self, op: Op, end: OpEnd, version: u64) -> Result<(), String> {
-        let Some((name, left)) = self.open.remove(&op) else { return Ok(()) };
+    fn on_return(&mut self, op: OpId, end: OpEnd, version: u64) -> Result<(), String> {
+        let Some((name, effect)) = self.in_flight.remove(&op) else { return Ok(()) };
         let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
-        match (end, left) {
+        match (end, effect) {
             (OpEnd::Unknown, _) => Ok(()),
-            (OpEnd::Fail, Left::Value(value)) => {
-                key.possible.remove(&value);
+            (OpEnd::Fail, Effect::Value(value)) => {
+                key.possible_values.remove(&value);
                 Ok(())
             }
-            (OpEnd::Fail, Left::Nothing) => {
-                key.may_delete -= 1;
+            (OpEnd::Fail, Effect::Delete) => {
+                key.possible_deletes -= 1;
                 Ok(())
             }
-            (OpEnd::Ok, _) => key.acknowledges(&name, Acked { version, left }),
+            (OpEnd::Ok, _) => key.acknowledge(&name, AckedWrite { version, effect }),
         }
     }
 
-    fn reads(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), String> {
-        let nothing_known = Key::default();
-        let key = self.keys.get(name).unwrap_or(&nothing_known);
+    fn check_read(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), String> {
+        let empty = KeyState::default();
+        let key = self.keys.get(name).unwrap_or(&empty);
         match found {
-            Some(found) => key.is(name, found),
-            None => key.is_missing(name),
+            Some(found) => key.check_value(name, found),
+            None => key.check_missing(name),
         }
     }
 
-    fn cannot_read(&self, name: &str) -> Result<(), String> {
+    fn check_unreadable(&self, name: &str) -> Result<(), String> {
         match self.keys.get(name).and_then(|k| k.acked) {
-            Some(Acked { version, .. }) => {
+            Some(AckedWrite { version, .. }) => {
                 Err(format!("{name}, acknowledged as version {version}, cannot be read"))
             }
             None => Ok(()),
@@ -205,7 +207,7 @@ impl AckedDurable {
 }
 
 /// Describes a value by the client and operation that wrote it.
-fn show(value: u64) -> String {
+fn describe_value(value: u64) -> String {
     if value == u64::MAX {
         return "a damaged value".into();
     }
@@ -222,29 +224,29 @@ impl Check for AckedDurable {
         {
             key.is_read_back = true;
         }
-        let judged = match event {
+        let result = match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
                 match *kind {
-                    "put" | "cas" => self.asks((fact.host, *op), key, Left::Value(*value)),
-                    "delete" => self.asks((fact.host, *op), key, Left::Nothing),
+                    "put" | "cas" => self.on_invoke((fact.host, *op), key, Effect::Value(*value)),
+                    "delete" => self.on_invoke((fact.host, *op), key, Effect::Delete),
                     _ => {}
                 }
                 Ok(())
             }
             ClientEvent::Read { .. } | ClientEvent::Expects { .. } => Ok(()),
             ClientEvent::Returned { op, end, version, .. } => {
-                self.learns((fact.host, *op), *end, *version)
+                self.on_return((fact.host, *op), *end, *version)
             }
-            ClientEvent::ReadBack { key, found, .. } => self.reads(key, *found),
-            ClientEvent::ReadBackFailed { key, .. } => match self.cannot_read(key) {
+            ClientEvent::ReadBack { key, found, .. } => self.check_read(key, *found),
+            ClientEvent::ReadBackFailed { key, .. } => match self.check_unreadable(key) {
                 Err(_) if view.overdue() => {
                     self.unread.insert(key.clone());
                     Ok(())
                 }
-                judged => judged,
+                result => result,
             },
         };
-        judged.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::at(fact.host, text))
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
@@ -283,74 +285,74 @@ mod tests {
     use super::*;
 
     /// Key `k` with op 1 acknowledged as version 5, op 2 unknown, op 3 failed.
-    fn ledger() -> AckedDurable {
+    fn fixture() -> AckedDurable {
         let mut check = AckedDurable::default();
         for op in 1..=3 {
-            check.asks((9, op), "k", Left::Value(op));
+            check.on_invoke((9, op), "k", Effect::Value(op));
         }
-        check.learns((9, 1), OpEnd::Ok, 5).unwrap();
-        check.learns((9, 2), OpEnd::Unknown, 0).unwrap();
-        check.learns((9, 3), OpEnd::Fail, 0).unwrap();
+        check.on_return((9, 1), OpEnd::Ok, 5).unwrap();
+        check.on_return((9, 2), OpEnd::Unknown, 0).unwrap();
+        check.on_return((9, 3), OpEnd::Fail, 0).unwrap();
         check
     }
 
-    fn deletes(check: &mut AckedDurable, op: u64, end: OpEnd, version: u64) {
-        check.asks((9, op), "k", Left::Nothing);
-        check.learns((9, op), end, version).unwrap();
+    fn delete(check: &mut AckedDurable, op: u64, end: OpEnd, version: u64) {
+        check.on_invoke((9, op), "k", Effect::Delete);
+        check.on_return((9, op), end, version).unwrap();
     }
 
     #[test]
     fn acked_or_newer_version_may_be_read() {
-        let check = ledger();
-        check.reads("k", Some((5, 1))).unwrap();
-        check.reads("k", Some((6, 2))).unwrap();
-        check.reads("other", None).unwrap();
-        check.cannot_read("other").unwrap();
+        let check = fixture();
+        check.check_read("k", Some((5, 1))).unwrap();
+        check.check_read("k", Some((6, 2))).unwrap();
+        check.check_read("other", None).unwrap();
+        check.check_unreadable("other").unwrap();
     }
 
     #[test]
     fn newest_version_counts_regardless_of_ack_order() {
-        let mut check = ledger();
-        check.asks((8, 1), "k", Left::Value(1 << 32 | 1));
-        check.learns((8, 1), OpEnd::Ok, 4).unwrap();
-        assert!(check.reads("k", Some((4, 1 << 32 | 1))).is_err());
-        check.reads("k", Some((5, 1))).unwrap();
+        let mut check = fixture();
+        check.on_invoke((8, 1), "k", Effect::Value(1 << 32 | 1));
+        check.on_return((8, 1), OpEnd::Ok, 4).unwrap();
+        assert!(check.check_read("k", Some((4, 1 << 32 | 1))).is_err());
+        check.check_read("k", Some((5, 1))).unwrap();
     }
 
     #[test]
     fn every_form_of_loss_is_detected() {
-        let check = ledger();
-        let missing = check.reads("k", None).unwrap_err();
+        let check = fixture();
+        let missing = check.check_read("k", None).unwrap_err();
         assert_eq!(missing, "k, acknowledged as version 5, is missing");
-        let older = check.reads("k", Some((4, 1))).unwrap_err();
+        let older = check.check_read("k", Some((4, 1))).unwrap_err();
         assert_eq!(older, "k, acknowledged as version 5, reads as version 4");
-        let other = check.reads("k", Some((5, 2))).unwrap_err();
+        let other = check.check_read("k", Some((5, 2))).unwrap_err();
         assert!(other.contains("in version 5, in which the value of client 0, op 1"), "{other}");
-        assert!(check.cannot_read("k").is_err());
+        assert!(check.check_unreadable("k").is_err());
     }
 
     #[test]
     fn unwritten_and_failed_values_are_violations() {
-        let check = ledger();
-        assert!(check.reads("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
-        assert!(check.reads("k", Some((6, 77))).is_err());
-        assert!(check.reads("other", Some((1, 1))).is_err());
+        let check = fixture();
+        assert!(check.check_read("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
+        assert!(check.check_read("k", Some((6, 77))).is_err());
+        assert!(check.check_read("other", Some((1, 1))).is_err());
     }
 
     #[test]
     fn two_writes_with_one_version_are_a_violation() {
-        let mut check = ledger();
-        check.asks((8, 1), "k", Left::Value(1 << 32 | 1));
-        assert!(check.learns((8, 1), OpEnd::Ok, 5).is_err());
-        let mut check = ledger();
-        check.asks((8, 1), "k", Left::Nothing);
-        let text = check.learns((8, 1), OpEnd::Ok, 5).unwrap_err();
+        let mut check = fixture();
+        check.on_invoke((8, 1), "k", Effect::Value(1 << 32 | 1));
+        assert!(check.on_return((8, 1), OpEnd::Ok, 5).is_err());
+        let mut check = fixture();
+        check.on_invoke((8, 1), "k", Effect::Delete);
+        let text = check.on_return((8, 1), OpEnd::Ok, 5).unwrap_err();
         assert!(text.ends_with("and a delete were both acknowledged as version 5 of k"), "{text}");
     }
 
     #[test]
     fn value_with_unexpected_version_is_a_violation() {
-        let text = ledger().reads("k", Some((9, 1))).unwrap_err();
+        let text = fixture().check_read("k", Some((9, 1))).unwrap_err();
         assert_eq!(
             text,
             "k reads as the value of client 0, op 1 in version 9, but that value was \
@@ -360,37 +362,39 @@ mod tests {
 
     #[test]
     fn deleted_key_may_be_missing_but_must_not_reappear() {
-        let mut check = ledger();
-        deletes(&mut check, 4, OpEnd::Ok, 7);
-        check.reads("k", None).unwrap();
-        check.reads("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
-        let back = check.reads("k", Some((5, 1))).unwrap_err();
-        assert_eq!(back, "k, acknowledged as deleted in version 7, reads as version 5");
-        assert!(check.reads("k", Some((7, 2))).unwrap_err().contains("a delete was acknowledged"));
-        assert!(check.cannot_read("k").is_err());
+        let mut check = fixture();
+        delete(&mut check, 4, OpEnd::Ok, 7);
+        check.check_read("k", None).unwrap();
+        check.check_read("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
+        let reappeared = check.check_read("k", Some((5, 1))).unwrap_err();
+        assert_eq!(reappeared, "k, acknowledged as deleted in version 7, reads as version 5");
+        assert!(
+            check.check_read("k", Some((7, 2))).unwrap_err().contains("a delete was acknowledged")
+        );
+        assert!(check.check_unreadable("k").is_err());
     }
 
     #[test]
     fn delete_with_unknown_outcome_excuses_missing_key() {
         for end in [OpEnd::Unknown, OpEnd::Ok, OpEnd::Fail] {
-            let mut check = ledger();
-            deletes(&mut check, 4, end, if end == OpEnd::Ok { 4 } else { 0 });
-            check.reads("k", Some((5, 1))).unwrap();
-            let missing = check.reads("k", None);
+            let mut check = fixture();
+            delete(&mut check, 4, end, if end == OpEnd::Ok { 4 } else { 0 });
+            check.check_read("k", Some((5, 1))).unwrap();
+            let missing = check.check_read("k", None);
             assert_eq!(missing.is_ok(), end == OpEnd::Unknown, "{end:?}");
         }
-        let mut check = ledger();
-        check.asks((9, 4), "k", Left::Nothing);
-        check.reads("k", None).expect("the delete is in flight");
+        let mut check = fixture();
+        check.on_invoke((9, 4), "k", Effect::Delete);
+        check.check_read("k", None).expect("the delete is in flight");
     }
 
     #[test]
     fn write_after_delete_must_be_durable() {
-        let mut check = ledger();
-        deletes(&mut check, 4, OpEnd::Ok, 7);
-        check.asks((9, 5), "k", Left::Value(5));
-        check.learns((9, 5), OpEnd::Ok, 8).unwrap();
-        check.reads("k", Some((8, 5))).unwrap();
-        assert!(check.reads("k", None).is_err());
+        let mut check = fixture();
+        delete(&mut check, 4, OpEnd::Ok, 7);
+        check.on_invoke((9, 5), "k", Effect::Value(5));
+        check.on_return((9, 5), OpEnd::Ok, 8).unwrap();
+        check.check_read("k", Some((8, 5))).unwrap();
+        assert!(check.check_read("k", None).is_err());
     }
 }

@@ -3,15 +3,15 @@
 //! serializability for transactions. Setting `check.consistency` adds this check to a scenario.
 
 use seed::check::Check;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{always, none};
+use crate::common::entry::{always, reject_argument};
 use crate::generic::client::history::{HistoryCheck, Level};
 
-pub const WORD: CheckWord =
+pub const WORD: CheckDefinition =
     always("the operations that clients print satisfy `check.consistency`", make);
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    none(argument)?;
+    reject_argument(argument)?;
     Ok(Box::new(HistoryCheck::new(Level::Configured(None))))
 }

@@ -12,17 +12,17 @@
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Instants, Measure, Standing, Unit, View};
+use seed::check::{Check, Fact, Finding, Instants, LivenessStatus, Measure, Unit, View};
 use seed::event::{ClientEvent, KernelEvent, OpEnd};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::eventually;
+use crate::common::entry::eventually;
 
 /// The fewest acknowledgements that give a meaningful baseline.
-const CALM_MIN: u64 = 20;
+const MIN_BASELINE_ACKS: u64 = 20;
 
-pub const WORD: CheckWord = eventually(
+pub const WORD: CheckDefinition = eventually(
     "in the second half of the recovery, acknowledgements per second reach at least the \
      percentage in parentheses of their rate before the first fault; measures goodput_calm \
      (before the fault), goodput_end (in the recovery) and goodput_ratio (goodput_end / \
@@ -32,30 +32,35 @@ pub const WORD: CheckWord = eventually(
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let text = argument.ok_or("a percentage is required, for example `goodput_back(90%)`")?;
-    let share = parse_ratio(text)?;
-    if share.0 == 0 || share.0 > 1_000_000 {
+    let required = parse_ratio(text)?;
+    if required.0 == 0 || required.0 > 1_000_000 {
         return Err(
             "the percentage must be above 0% and at most 100%, for example `goodput_back(90%)`"
                 .into(),
         );
     }
-    Ok(Box::new(GoodputBack { share, calm: 0, first_fault: None, after: Vec::new() }))
+    Ok(Box::new(GoodputBack {
+        required,
+        baseline_acks: 0,
+        first_fault: None,
+        acks_after_heal: Vec::new(),
+    }))
 }
 
 struct GoodputBack {
-    share: Ratio,
+    required: Ratio,
     /// The number of acknowledgements before the first fault.
-    calm: u64,
+    baseline_acks: u64,
     first_fault: Option<Time>,
     /// The times of the acknowledgements after the heal.
-    after: Vec<Time>,
+    acks_after_heal: Vec<Time>,
 }
 
 /// The two rates to compare, in thousandths of acknowledgements per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Goodput {
-    calm: u64,
-    end: u64,
+    baseline: u64,
+    recovered: u64,
     /// The length of the window in which `recovered` is measured, in nanoseconds.
     span: Time,
 }
@@ -66,14 +71,14 @@ fn rate(count: u64, span: Time) -> u64 {
 }
 
 impl GoodputBack {
-    fn note(&mut self, fact: &Fact<'_>, healed: bool) {
+    fn record(&mut self, fact: &Fact<'_>, healed: bool) {
         if let Some(KernelEvent::Fault { .. }) = fact.get() {
             self.first_fault.get_or_insert(fact.at);
         }
         if let Some(ClientEvent::Returned { end: OpEnd::Ok, .. }) = fact.get() {
-            self.calm += u64::from(self.first_fault.is_none() && !healed);
+            self.baseline_acks += u64::from(self.first_fault.is_none() && !healed);
             if healed {
-                self.after.push(fact.at);
+                self.acks_after_heal.push(fact.at);
             }
         }
     }
@@ -84,26 +89,27 @@ impl GoodputBack {
         let healed = instants.healed?;
         let ended = instants.load_ended?;
         let span = (ended - healed) / 2;
-        if self.calm < CALM_MIN || span == 0 {
+        if self.baseline_acks < MIN_BASELINE_ACKS || span == 0 {
             return None;
         }
-        let calm = rate(self.calm, self.first_fault?.saturating_sub(began));
-        let acks = self.after.iter().filter(|at| **at > ended - span && **at <= ended).count();
-        Some(Goodput { calm, end: rate(acks as u64, span), span })
+        let baseline = rate(self.baseline_acks, self.first_fault?.saturating_sub(began));
+        let acks =
+            self.acks_after_heal.iter().filter(|at| **at > ended - span && **at <= ended).count();
+        Some(Goodput { baseline, recovered: rate(acks as u64, span), span })
     }
 
-    fn missing(&self, instants: Instants) -> Option<String> {
-        let Goodput { calm, end, span } = self.goodput(instants)?;
-        let enough = u128::from(calm) * u128::from(self.share.0) / 1_000_000;
+    fn shortfall(&self, instants: Instants) -> Option<String> {
+        let Goodput { baseline, recovered, span } = self.goodput(instants)?;
+        let threshold = u128::from(baseline) * u128::from(self.required.0) / 1_000_000;
         let show = |rate: u64| format!("{}.{:03}", rate / 1_000, rate % 1_000);
-        (u128::from(end) < enough).then(|| {
+        (u128::from(recovered) < threshold).then(|| {
             format!(
                 "goodput did not return to {} of its rate before the first fault ({} \
                  acknowledgements per second): the last {} ms of the recovery had {} per second",
-                show_ratio(self.share),
-                show(calm),
+                show_ratio(self.required),
+                show(baseline),
                 host::unit::millis(span),
-                show(end)
+                show(recovered)
             )
         })
     }
@@ -113,12 +119,12 @@ impl Check for GoodputBack {
     hears!(KernelEvent, ClientEvent);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.note(fact, view.instants().healed.is_some());
+        self.record(fact, view.instants().healed.is_some());
         Ok(())
     }
 
-    fn standing(&self, view: &View<'_>) -> Standing {
-        self.missing(view.instants()).map_or(Standing::Holds, Standing::Awaits)
+    fn standing(&self, view: &View<'_>) -> LivenessStatus {
+        self.shortfall(view.instants()).map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
     }
 
     /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
@@ -127,13 +133,13 @@ impl Check for GoodputBack {
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let Some(Goodput { calm, end, .. }) = self.goodput(view.instants()) else {
+        let Some(Goodput { baseline, recovered, .. }) = self.goodput(view.instants()) else {
             return Vec::new();
         };
-        let ratio = u64::try_from(u128::from(end) * 1_000 / u128::from(calm.max(1)));
+        let ratio = u64::try_from(u128::from(recovered) * 1_000 / u128::from(baseline.max(1)));
         vec![
-            Measure { name: "goodput_calm", value: calm, unit: Unit::Rate },
-            Measure { name: "goodput_end", value: end, unit: Unit::Rate },
+            Measure { name: "goodput_calm", value: baseline, unit: Unit::Rate },
+            Measure { name: "goodput_end", value: recovered, unit: Unit::Rate },
             Measure { name: "goodput_ratio", value: ratio.unwrap_or(u64::MAX), unit: Unit::Ratio },
         ]
     }
@@ -163,26 +169,31 @@ mod tests {
     /// A run whose load starts at 1 s, with a fault at 3 s, the heal at 5 s and the end at 9 s. It
     /// has `baseline` acknowledgements per second before the fault, and `recovered` in the last two
     /// seconds.
-    fn judged(calm: u64, end: u64) -> (GoodputBack, Instants) {
-        let share = Ratio(900_000);
-        let mut check = GoodputBack { share, calm: 0, first_fault: None, after: Vec::new() };
+    fn simulate(baseline: u64, recovered: u64) -> (GoodputBack, Instants) {
+        let required = Ratio(900_000);
+        let mut check = GoodputBack {
+            required,
+            baseline_acks: 0,
+            first_fault: None,
+            acks_after_heal: Vec::new(),
+        };
         let ok = ClientEvent::Returned { client: 0, op: 0, end: OpEnd::Ok, version: 1, value: 0 };
         let late =
             ClientEvent::Returned { client: 0, op: 0, end: OpEnd::Unknown, version: 0, value: 0 };
         let kind = "pause".to_string();
         let fault = KernelEvent::Fault { kind, text: String::new() };
         let fact = |at, event| Fact { at, host: 5, boot: 1, event };
-        for n in 0..2 * calm {
-            check.note(&fact(SECOND + n * SECOND / calm, &ok), false);
+        for n in 0..2 * baseline {
+            check.record(&fact(SECOND + n * SECOND / baseline, &ok), false);
         }
-        check.note(&fact(3 * SECOND, &fault), false);
+        check.record(&fact(3 * SECOND, &fault), false);
         for n in 0..50 {
-            check.note(&fact(4 * SECOND + n, &ok), false);
-            check.note(&fact(5 * SECOND + n, &ok), true);
-            check.note(&fact(8 * SECOND + n, &late), true);
+            check.record(&fact(4 * SECOND + n, &ok), false);
+            check.record(&fact(5 * SECOND + n, &ok), true);
+            check.record(&fact(8 * SECOND + n, &late), true);
         }
-        for n in 0..2 * end {
-            check.note(&fact(7 * SECOND + 1 + n * SECOND / end, &ok), true);
+        for n in 0..2 * recovered {
+            check.record(&fact(7 * SECOND + 1 + n * SECOND / recovered, &ok), true);
         }
         let at = |seconds| Some(seconds * SECOND);
         let instants = Instants { load_began: at(1), healed: at(5), load_ended: at(9) };
@@ -200,11 +211,11 @@ mod tests {
 
     #[test]
     fn goodput_below_threshold_is_a_violation() {
-        let (check, instants) = judged(100, 90);
-        assert_eq!(check.missing(instants), None);
-        let (check, instants) = judged(100, 89);
+        let (check, instants) = simulate(100, 90);
+        assert_eq!(check.shortfall(instants), None);
+        let (check, instants) = simulate(100, 89);
         assert_eq!(
-            check.missing(instants).expect("goodput is below the threshold"),
+            check.shortfall(instants).expect("goodput is below the threshold"),
             "goodput did not return to 90% of its rate before the first fault (100.000 \
              acknowledgements per second): the last 2000.000 ms of the recovery had 89.000 per \
              second"
@@ -213,12 +224,12 @@ mod tests {
 
     #[test]
     fn comparison_requires_baseline_fault_and_recovery() {
-        let (mut check, instants) = judged(9, 1);
+        let (mut check, instants) = simulate(9, 1);
         assert_eq!(check.goodput(instants), None, "18 acknowledgements");
-        check.calm = 20;
-        assert!(check.missing(instants).is_some());
-        let none = Instants { load_ended: instants.healed, ..instants };
-        assert_eq!(check.goodput(none), None);
+        check.baseline_acks = 20;
+        assert!(check.shortfall(instants).is_some());
+        let no_recovery = Instants { load_ended: instants.healed, ..instants };
+        assert_eq!(check.goodput(no_recovery), None);
         check.first_fault = None;
         assert_eq!(check.goodput(instants), None);
     }

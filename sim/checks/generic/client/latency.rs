@@ -21,14 +21,14 @@ use std::collections::BTreeMap;
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::event::{ClientEvent, KernelEvent, OpEnd};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::phase::{ends_load, enters};
+use crate::common::entry::{metric_group, without_argument};
+use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{quantiles, rate};
-use crate::common::word::{measured, plain};
 use crate::optional::producer::{self, ProducerEvent};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
      from request to acknowledgement); write_q1_mean, write_q2_mean, write_q3_mean, \
      write_q4_mean (mean latency of each consecutive quarter of the acknowledged writes); \
@@ -37,7 +37,7 @@ pub const WORD: CheckWord = measured(
      unknowns, unfinished (operations by outcome); writes_failed (writes that failed or have an \
      unknown outcome); no_ack_max (longest time in which writes were requested and none was \
      acknowledged)",
-    plain::<Latency>,
+    without_argument::<Latency>,
 );
 
 /// The kind of an operation whose latency is measured.
@@ -48,8 +48,8 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(word: &str) -> Option<Kind> {
-        match word {
+    fn from_name(name: &str) -> Option<Kind> {
+        match name {
             "put" | "delete" | "cas" | "produce" | "upsert" => Some(Kind::Write),
             "get" | "range" | "consume" => Some(Kind::Read),
             _ => None,
@@ -61,7 +61,7 @@ impl Kind {
 struct Latency {
     /// The kind (if timed) and start time of each operation in flight, by (client's host, operation
     /// number).
-    open: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
+    in_flight: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
     /// Write latencies, in order of acknowledgement.
     writes: Vec<Time>,
     reads: Vec<Time>,
@@ -79,19 +79,19 @@ struct Latency {
 #[derive(Default)]
 struct Outage {
     /// The number of writes in flight.
-    open: u64,
+    in_flight: u64,
     /// Records in producers' queues, which are not yet part of a write.
     queued: u64,
     /// The start of the current outage. A failed write does not end an outage.
     since: Option<Time>,
     /// The time at which the last write completed, with any outcome.
-    returned: Time,
+    last_completed: Time,
     longest: Option<Time>,
 }
 
 impl Outage {
-    fn waits(&self) -> bool {
-        self.open > 0 || self.queued > 0
+    fn has_pending_writes(&self) -> bool {
+        self.in_flight > 0 || self.queued > 0
     }
 
     fn enqueue(&mut self, at: Time, records: u64) {
@@ -103,24 +103,24 @@ impl Outage {
         self.queued = self.queued.saturating_sub(records);
     }
 
-    fn asks(&mut self, at: Time) {
-        self.open += 1;
+    fn on_invoke(&mut self, at: Time) {
+        self.in_flight += 1;
         self.since.get_or_insert(at);
     }
 
-    fn returns(&mut self, at: Time, acknowledged: bool) {
-        self.open = self.open.saturating_sub(1);
-        self.returned = at;
+    fn on_return(&mut self, at: Time, acknowledged: bool) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+        self.last_completed = at;
         if acknowledged {
-            self.longest = self.until(at);
-            self.since = self.waits().then_some(at);
+            self.longest = self.longest_until(at);
+            self.since = self.has_pending_writes().then_some(at);
         }
     }
 
     /// Returns the longest outage up to time `at`, including the current one, or `None` if no write
     /// was requested.
-    fn until(&self, at: Time) -> Option<Time> {
-        let at = if self.waits() { at } else { self.returned };
+    fn longest_until(&self, at: Time) -> Option<Time> {
+        let at = if self.has_pending_writes() { at } else { self.last_completed };
         self.longest.max(self.since.map(|since| at.saturating_sub(since)))
     }
 }
@@ -152,26 +152,26 @@ fn trend(samples: &[Time]) -> Vec<Measure> {
 }
 
 impl Latency {
-    fn asks(&mut self, at: Time, op: (usize, u64), word: &str) {
-        let kind = Kind::of(word);
-        self.open.insert(op, (kind, at));
+    fn on_invoke(&mut self, at: Time, op: (usize, u64), name: &str) {
+        let kind = Kind::from_name(name);
+        self.in_flight.insert(op, (kind, at));
         if kind == Some(Kind::Write) {
-            self.outage.asks(at);
+            self.outage.on_invoke(at);
         }
     }
 
-    fn returns(&mut self, at: Time, op: (usize, u64), end: OpEnd) {
-        let asked = self.open.remove(&op);
-        if matches!(asked, Some((Some(Kind::Write), _))) {
-            self.outage.returns(at, end == OpEnd::Ok);
+    fn on_return(&mut self, at: Time, op: (usize, u64), end: OpEnd) {
+        let invoked = self.in_flight.remove(&op);
+        if matches!(invoked, Some((Some(Kind::Write), _))) {
+            self.outage.on_return(at, end == OpEnd::Ok);
             self.writes_failed += u64::from(end != OpEnd::Ok);
         }
         match end {
             OpEnd::Ok => {
                 self.acks += 1;
-                match asked {
-                    Some((Some(Kind::Write), asked)) => self.writes.push(at - asked),
-                    Some((Some(Kind::Read), asked)) => self.reads.push(at - asked),
+                match invoked {
+                    Some((Some(Kind::Write), invoked)) => self.writes.push(at - invoked),
+                    Some((Some(Kind::Read), invoked)) => self.reads.push(at - invoked),
                     _ => {}
                 }
             }
@@ -180,28 +180,28 @@ impl Latency {
         }
     }
 
-    fn all(&self, now: Time) -> Vec<Measure> {
+    fn metrics(&self, now: Time) -> Vec<Measure> {
         let mut out =
             quantiles(&self.writes, &[("write_p50", 500), ("write_p99", 990), ("write_max", 1000)]);
-        let whole = mean(&self.writes);
-        out.extend(whole.map(|value| Measure { name: "write_mean", value, unit: Unit::Time }));
+        let write_mean = mean(&self.writes);
+        out.extend(write_mean.map(|value| Measure { name: "write_mean", value, unit: Unit::Time }));
         out.extend(quantiles(&self.reads, &[("read_p50", 500), ("read_p99", 990)]));
         out.extend(trend(&self.writes));
         let began = self.began.unwrap_or(now);
-        let lasted = self.ended.unwrap_or(now) - began;
-        let answered = self.acks + self.failures + self.unknowns;
-        for (name, count) in [("throughput", self.acks), ("request_rate", answered)] {
-            out.push(Measure { name, value: rate(count, lasted), unit: Unit::Rate });
+        let duration = self.ended.unwrap_or(now) - began;
+        let completed = self.acks + self.failures + self.unknowns;
+        for (name, count) in [("throughput", self.acks), ("request_rate", completed)] {
+            out.push(Measure { name, value: rate(count, duration), unit: Unit::Rate });
         }
         let counts = [
             ("acks", self.acks),
             ("failures", self.failures),
             ("unknowns", self.unknowns),
-            ("unfinished", self.open.len() as u64),
+            ("unfinished", self.in_flight.len() as u64),
             ("writes_failed", self.writes_failed),
         ];
         out.extend(counts.map(|(name, value)| Measure { name, value, unit: Unit::Count }));
-        let outage = self.outage.until(self.ended.unwrap_or(now));
+        let outage = self.outage.longest_until(self.ended.unwrap_or(now));
         out.extend(outage.map(|value| Measure { name: "no_ack_max", value, unit: Unit::Time }));
         out
     }
@@ -216,13 +216,13 @@ impl Check for Latency {
                 if *kind == "produce" {
                     self.outage.dequeue(*value);
                 }
-                self.asks(fact.at, (fact.host, *op), kind);
+                self.on_invoke(fact.at, (fact.host, *op), kind);
             }
             Some(ClientEvent::Returned { op, end, .. }) => {
-                self.returns(fact.at, (fact.host, *op), *end);
+                self.on_return(fact.at, (fact.host, *op), *end);
             }
             Some(_) => {}
-            None if enters(fact, "load") => self.began = Some(fact.at),
+            None if starts_phase(fact, "load") => self.began = Some(fact.at),
             None if ends_load(fact, view) => self.ended = Some(fact.at),
             None => {
                 if let Some(count) = producer::submitted(fact) {
@@ -236,7 +236,7 @@ impl Check for Latency {
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        self.all(view.now())
+        self.metrics(view.now())
     }
 }
 
@@ -245,17 +245,17 @@ mod tests {
     use super::*;
 
     fn value(check: &Latency, name: &str) -> Option<u64> {
-        check.all(900_000_000).iter().find(|m| m.name == name).map(|m| m.value)
+        check.metrics(900_000_000).iter().find(|m| m.name == name).map(|m| m.value)
     }
 
     #[test]
     fn outcomes_are_counted_and_only_acknowledged_writes_are_timed() {
         let mut check = Latency { began: Some(0), ..Latency::default() };
         for (op, end) in [(1, OpEnd::Ok), (2, OpEnd::Fail), (3, OpEnd::Unknown)] {
-            check.asks(10 * op, (9, op), "put");
-            check.returns(100, (9, op), end);
+            check.on_invoke(10 * op, (9, op), "put");
+            check.on_return(100, (9, op), end);
         }
-        check.returns(100, (9, 4), OpEnd::Ok);
+        check.on_return(100, (9, 4), OpEnd::Ok);
         check.ended = Some(500_000_000);
         let value = |name| value(&check, name);
         assert_eq!((value("write_p50"), value("write_max")), (Some(90), Some(90)));
@@ -272,8 +272,8 @@ mod tests {
         let mut check = Latency::default();
         let kinds = ["put", "delete", "cas", "get", "range", "transfer"];
         for (op, kind) in (1..).zip(kinds) {
-            check.asks(0, (9, op), kind);
-            check.returns(10 * op, (9, op), OpEnd::Ok);
+            check.on_invoke(0, (9, op), kind);
+            check.on_return(10 * op, (9, op), OpEnd::Ok);
         }
         assert_eq!(
             (check.writes.as_slice(), check.reads.as_slice()),
@@ -287,9 +287,9 @@ mod tests {
     fn outage_lasts_from_first_request_to_next_ack() {
         // `op` takes a write's start time, end time and outcome.
         let mut check = Latency { began: Some(0), ..Latency::default() };
-        let mut op = |asked, ended, end| {
-            check.asks(asked, (9, asked), "put");
-            check.returns(ended, (9, asked), end);
+        let mut op = |invoked, ended, end| {
+            check.on_invoke(invoked, (9, invoked), "put");
+            check.on_return(ended, (9, invoked), end);
             value(&check, "no_ack_max")
         };
         assert_eq!(op(100, 130, OpEnd::Ok), Some(30));
@@ -297,9 +297,9 @@ mod tests {
         op(600, 601, OpEnd::Fail);
         op(650, 670, OpEnd::Unknown);
         assert_eq!(op(700, 710, OpEnd::Ok), Some(110), "failed writes do not end the outage");
-        check.asks(1_000, (9, 1), "put");
-        check.asks(1_010, (9, 2), "put");
-        check.returns(1_020, (9, 2), OpEnd::Ok);
+        check.on_invoke(1_000, (9, 1), "put");
+        check.on_invoke(1_010, (9, 2), "put");
+        check.on_return(1_020, (9, 2), OpEnd::Ok);
         check.ended = Some(1_200);
         assert_eq!(value(&check, "no_ack_max"), Some(180), "a write is pending when the load ends");
         assert_eq!(value(&Latency::default(), "no_ack_max"), None);
@@ -308,13 +308,13 @@ mod tests {
     #[test]
     fn outage_ends_at_last_failure_without_a_retry() {
         let mut check = Latency { began: Some(0), ..Latency::default() };
-        check.asks(100, (9, 1), "put");
-        check.returns(140, (9, 1), OpEnd::Fail);
-        check.asks(150, (9, 2), "get");
-        check.returns(900, (9, 2), OpEnd::Ok);
+        check.on_invoke(100, (9, 1), "put");
+        check.on_return(140, (9, 1), OpEnd::Fail);
+        check.on_invoke(150, (9, 2), "get");
+        check.on_return(900, (9, 2), OpEnd::Ok);
         check.ended = Some(1_000);
         assert_eq!(value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
-        check.asks(700, (9, 3), "put");
+        check.on_invoke(700, (9, 3), "put");
         assert_eq!(value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
     }
 
@@ -323,22 +323,22 @@ mod tests {
         let mut outage = Outage::default();
         outage.enqueue(100, 5);
         outage.dequeue(2);
-        outage.asks(110);
-        outage.returns(120, true);
-        assert_eq!(outage.until(1_000), Some(880), "three records are still queued");
+        outage.on_invoke(110);
+        outage.on_return(120, true);
+        assert_eq!(outage.longest_until(1_000), Some(880), "three records are still queued");
         outage.dequeue(3);
-        outage.asks(500);
-        outage.returns(510, true);
-        assert_eq!(outage.until(1_000), Some(390));
+        outage.on_invoke(500);
+        outage.on_return(510, true);
+        assert_eq!(outage.longest_until(1_000), Some(390));
     }
 
     #[test]
     fn operation_without_outcome_is_unfinished() {
         let mut check = Latency::default();
         for (op, kind) in (1..).zip(["put", "get", "change"]) {
-            check.asks(0, (9, op), kind);
+            check.on_invoke(0, (9, op), kind);
         }
-        check.returns(10, (9, 2), OpEnd::Ok);
+        check.on_return(10, (9, 2), OpEnd::Ok);
         assert_eq!((value(&check, "acks"), value(&check, "unfinished")), (Some(1), Some(2)));
     }
 
@@ -354,15 +354,15 @@ mod tests {
 
     #[test]
     fn no_latency_metrics_without_operations() {
-        let all = Latency::default().all(5);
+        let all = Latency::default().metrics(5);
         assert!(all.iter().all(|m| !m.name.starts_with("write_") && !m.name.starts_with("read_")));
     }
 
     #[test]
     fn description_names_every_metric() {
         let mut check = Latency { writes: vec![1; 8], reads: vec![1], ..Latency::default() };
-        check.outage.asks(1);
-        assert_eq!(check.all(9).len(), 19);
-        assert!(check.all(9).iter().all(|m| WORD.about.contains(m.name)));
+        check.outage.on_invoke(1);
+        assert_eq!(check.metrics(9).len(), 19);
+        assert!(check.metrics(9).iter().all(|m| WORD.about.contains(m.name)));
     }
 }

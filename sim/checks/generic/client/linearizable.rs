@@ -22,37 +22,37 @@ use judge::{Action, Datum, Op, Part, Ruling, Status};
 use seed::check::{Check, Conclusion, Fact, Finding, View};
 use seed::event::{ClientEvent, KernelEvent, OpEnd};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::always;
-use crate::generic::client::history::{ByClient, Level};
+use crate::common::entry::always;
+use crate::generic::client::history::{ByClientKind, Level};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "for each key, some sequential order of its operations respects real time and explains \
          every response",
-    |argument| ByClient::<Linearizable>::make(argument, Level::Linearizable),
+    |argument| ByClientKind::<Linearizable>::make(argument, Level::Linearizable),
 );
 
 /// The maximum number of search steps for one run, which take about half a second.
 const BUDGET: u64 = 5_000_000;
 
 /// The result of a read: (version, value), or `None` if the key is missing.
-type Found = Option<(u64, u64)>;
+type ReadResult = Option<(u64, u64)>;
 
 /// An operation in flight.
-struct Open {
+struct PendingOp {
     kind: &'static str,
     key: usize,
     value: u64,
     call: i64,
-    expects: Option<u64>,
-    found: Vec<(usize, Found)>,
+    expected_version: Option<u64>,
+    found: Vec<(usize, ReadResult)>,
 }
 
 /// An operation's effect on one key. The version in a `Cas` is resolved to a value at the end of
 /// the run.
 #[derive(Clone, Copy)]
-enum Asked {
+enum KeyAction {
     Read(Option<u64>),
     Put(u64),
     Delete,
@@ -61,10 +61,10 @@ enum Asked {
 }
 
 /// One operation on a key.
-struct Told {
+struct KeyOp {
     host: usize,
     op: u64,
-    asked: Asked,
+    action: KeyAction,
     call: i64,
     /// The logical time of the response, or `None` if the outcome is unknown.
     ret: Option<i64>,
@@ -73,69 +73,83 @@ struct Told {
 #[derive(Default)]
 struct Linearizable {
     /// The logical clock, which advances with every client event.
-    at: i64,
+    clock: i64,
     /// The logical time at which the final fault began.
-    dark: i64,
-    open: BTreeMap<(usize, u64), Open>,
+    final_fault_at: i64,
+    pending: BTreeMap<(usize, u64), PendingOp>,
     /// The index of each key, by which the other fields refer to it.
-    names: BTreeMap<String, usize>,
-    keys: Vec<Vec<Told>>,
+    key_indices: BTreeMap<String, usize>,
+    ops_by_key: Vec<Vec<KeyOp>>,
     /// The value of each (key, version).
     versions: BTreeMap<(usize, u64), u64>,
 }
 
 impl Linearizable {
-    fn key(&mut self, name: &str) -> usize {
-        if let Some(key) = self.names.get(name) {
+    fn key_index(&mut self, name: &str) -> usize {
+        if let Some(key) = self.key_indices.get(name) {
             return *key;
         }
-        self.names.insert(name.to_string(), self.keys.len());
-        self.keys.push(Vec::new());
-        self.keys.len() - 1
+        self.key_indices.insert(name.to_string(), self.ops_by_key.len());
+        self.ops_by_key.push(Vec::new());
+        self.ops_by_key.len() - 1
     }
 
-    fn invoked(&mut self, by: (usize, u64), kind: &'static str, key: &str, value: u64) {
-        let call = self.at;
-        let key = self.key(key);
+    fn on_invoke(&mut self, id: (usize, u64), kind: &'static str, key: &str, value: u64) {
+        let call = self.clock;
+        let key = self.key_index(key);
         let expects = None;
         let found = Vec::new();
-        self.open.entry(by).or_insert(Open { kind, key, value, call, expects, found });
+        self.pending.entry(id).or_insert(PendingOp {
+            kind,
+            key,
+            value,
+            call,
+            expected_version: expects,
+            found,
+        });
     }
 
-    fn returned(&mut self, by: (usize, u64), end: OpEnd, version: u64) {
-        let Some(open) = self.open.remove(&by) else { return };
+    fn on_return(&mut self, id: (usize, u64), end: OpEnd, version: u64) {
+        let Some(pending) = self.pending.remove(&id) else { return };
         match end {
             OpEnd::Fail => {}
             OpEnd::Ok => {
-                if version > 0 && matches!(open.kind, "put" | "cas") {
-                    self.versions.insert((open.key, version), open.value);
+                if version > 0 && matches!(pending.kind, "put" | "cas") {
+                    self.versions.insert((pending.key, version), pending.value);
                 }
-                self.done(by, open, Some(self.at));
+                self.record(id, pending, Some(self.clock));
             }
-            OpEnd::Unknown => self.done(by, open, None),
+            OpEnd::Unknown => self.record(id, pending, None),
         }
     }
 
     /// Records an operation that took effect, or may have.
-    fn done(&mut self, (host, op): (usize, u64), open: Open, ret: Option<i64>) {
-        let asked = match (open.kind, open.expects) {
-            ("put", _) | ("cas", None) => Asked::Put(open.value),
-            ("cas", Some(version)) => Asked::Cas(version, open.value),
-            ("delete", _) => Asked::Delete,
+    fn record(&mut self, (host, op): (usize, u64), pending: PendingOp, ret: Option<i64>) {
+        let action = match (pending.kind, pending.expected_version) {
+            ("put", _) | ("cas", None) => KeyAction::Put(pending.value),
+            ("cas", Some(version)) => KeyAction::Cas(version, pending.value),
+            ("delete", _) => KeyAction::Delete,
             _ => {
-                for (key, found) in open.found.into_iter().filter(|_| ret.is_some()) {
-                    self.reads(key, found, (host, op), open.call, ret);
+                for (key, found) in pending.found.into_iter().filter(|_| ret.is_some()) {
+                    self.record_read(key, found, (host, op), pending.call, ret);
                 }
                 return;
             }
         };
-        let told = Told { host, op, asked, call: open.call, ret };
-        self.keys[open.key].push(told);
+        let key_op = KeyOp { host, op, action, call: pending.call, ret };
+        self.ops_by_key[pending.key].push(key_op);
     }
 
-    fn reads(&mut self, key: usize, found: Found, by: (usize, u64), call: i64, ret: Option<i64>) {
-        let asked = Asked::Read(found.map(|(_, value)| value));
-        self.keys[key].push(Told { host: by.0, op: by.1, asked, call, ret });
+    fn record_read(
+        &mut self,
+        key: usize,
+        found: ReadResult,
+        id: (usize, u64),
+        call: i64,
+        ret: Option<i64>,
+    ) {
+        let action = KeyAction::Read(found.map(|(_, value)| value));
+        self.ops_by_key[key].push(KeyOp { host: id.0, op: id.1, action, call, ret });
         if let Some((version, value)) = found {
             self.versions.insert((key, version), value);
         }
@@ -143,44 +157,45 @@ impl Linearizable {
 
     /// Converts the operations on one key to the input format of `judge`.
     fn part(&self, name: &str, key: usize) -> Part {
-        let action = |asked: Asked| match asked {
-            Asked::Read(found) => Action::Read(Some(found.map_or(Datum::Absent, value))),
-            Asked::Put(put) => Action::Write(value(put)),
-            Asked::Delete => Action::Write(Datum::Absent),
-            Asked::Cas(0, new) => Action::Cas(Datum::Absent, value(new), Some(true)),
-            Asked::Cas(version, new) => match self.versions.get(&(key, version)) {
+        let action = |key_action: KeyAction| match key_action {
+            KeyAction::Read(found) => Action::Read(Some(found.map_or(Datum::Absent, value))),
+            KeyAction::Put(put) => Action::Write(value(put)),
+            KeyAction::Delete => Action::Write(Datum::Absent),
+            KeyAction::Cas(0, new) => Action::Cas(Datum::Absent, value(new), Some(true)),
+            KeyAction::Cas(version, new) => match self.versions.get(&(key, version)) {
                 Some(old) => Action::Cas(value(*old), value(new), Some(true)),
                 None => Action::Write(value(new)),
             },
         };
-        let op = |told: &Told| Op {
-            id: told.op.into(),
-            client: Some(told.host.to_string()),
-            action: action(told.asked),
-            call: told.call,
-            ret: told.ret,
-            status: if told.ret.is_some() { Status::Ok } else { Status::Unknown },
+        let op = |key_op: &KeyOp| Op {
+            id: key_op.op.into(),
+            client: Some(key_op.host.to_string()),
+            action: action(key_op.action),
+            call: key_op.call,
+            ret: key_op.ret,
+            status: if key_op.ret.is_some() { Status::Ok } else { Status::Unknown },
         };
-        let ops = self.keys[key].iter().map(op).collect();
+        let ops = self.ops_by_key[key].iter().map(op).collect();
         Part { key: Some(name.to_string()), init: Datum::Absent, ops }
     }
 
     fn judge(&mut self, budget: u64, name: impl Fn(usize) -> String) -> Conclusion {
-        for (by, open) in std::mem::take(&mut self.open) {
-            self.done(by, open, None);
+        for (id, pending) in std::mem::take(&mut self.pending) {
+            self.record(id, pending, None);
         }
         // Check short histories first, so that a long one cannot use up their budget.
-        let mut keys: Vec<(&String, usize)> = self.names.iter().map(|(n, k)| (n, *k)).collect();
-        keys.sort_by_key(|(_, key)| self.keys[*key].len());
-        let mut left = budget;
+        let mut keys: Vec<(&String, usize)> =
+            self.key_indices.iter().map(|(n, k)| (n, *k)).collect();
+        keys.sort_by_key(|(_, key)| self.ops_by_key[*key].len());
+        let mut remaining = budget;
         let mut undecided = None;
         for (key, number) in keys {
             let part = self.part(key, number);
-            match judge::decide(&part, &mut left) {
+            match judge::decide(&part, &mut remaining) {
                 Ruling::Linearizable => {}
                 Ruling::Violated => return Conclusion::Violated(finding(&part, &name)),
                 Ruling::Unknown => {
-                    left = 0;
+                    remaining = 0;
                     let why = format!(
                         "{key}: {} operations are too many to order; the linearizability search \
                          ran out of budget",
@@ -227,34 +242,34 @@ impl Check for Linearizable {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(KernelEvent::Phase { name: "blackout" }) = fact.get() {
-            self.at += 1;
-            self.dark = self.at;
+            self.clock += 1;
+            self.final_fault_at = self.clock;
         }
         let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
-        self.at += 1;
+        self.clock += 1;
         match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
-                self.invoked((fact.host, *op), kind, key, *value);
+                self.on_invoke((fact.host, *op), kind, key, *value);
             }
             ClientEvent::Expects { op, version, .. } => {
-                if let Some(open) = self.open.get_mut(&(fact.host, *op)) {
-                    open.expects = Some(*version);
+                if let Some(pending) = self.pending.get_mut(&(fact.host, *op)) {
+                    pending.expected_version = Some(*version);
                 }
             }
             ClientEvent::Read { op, key, found, .. } => {
-                let key = self.key(key);
-                if let Some(open) = self.open.get_mut(&(fact.host, *op)) {
-                    open.found.push((key, *found));
+                let key = self.key_index(key);
+                if let Some(pending) = self.pending.get_mut(&(fact.host, *op)) {
+                    pending.found.push((key, *found));
                 }
             }
             ClientEvent::Returned { op, end, version, .. } => {
-                self.returned((fact.host, *op), *end, *version);
+                self.on_return((fact.host, *op), *end, *version);
             }
             ClientEvent::ReadBack { key, found, .. } => {
-                let call = self.dark;
-                let ret = Some(self.at);
-                let key = self.key(key);
-                self.reads(key, *found, (fact.host, 0), call, ret);
+                let call = self.final_fault_at;
+                let ret = Some(self.clock);
+                let key = self.key_index(key);
+                self.record_read(key, *found, (fact.host, 0), call, ret);
             }
             ClientEvent::ReadBackFailed { .. } => {}
         }
@@ -266,7 +281,11 @@ impl Check for Linearizable {
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
-        let reads = self.keys.iter().flatten().filter(|told| matches!(told.asked, Asked::Read(_)));
+        let reads = self
+            .ops_by_key
+            .iter()
+            .flatten()
+            .filter(|key_op| matches!(key_op.action, KeyAction::Read(_)));
         Evidence::default().count(reads.count() as u64, "reads linearizable")
     }
 }
@@ -277,47 +296,56 @@ mod tests {
 
     /// Builds a history step by step and checks it.
     #[derive(Default)]
-    struct Story(Linearizable);
+    struct Script(Linearizable);
 
-    impl Story {
-        fn ask(&mut self, client: usize, op: u64, kind: &'static str) -> &mut Story {
-            self.ask_of("k", client, op, kind)
+    impl Script {
+        fn invoke(&mut self, client: usize, op: u64, kind: &'static str) -> &mut Script {
+            self.invoke_on("k", client, op, kind)
         }
 
-        fn ask_of(&mut self, key: &str, client: usize, op: u64, kind: &'static str) -> &mut Story {
-            self.0.at += 1;
+        fn invoke_on(
+            &mut self,
+            key: &str,
+            client: usize,
+            op: u64,
+            kind: &'static str,
+        ) -> &mut Script {
+            self.0.clock += 1;
             let value = (client as u64) << 32 | op;
-            self.0.invoked((client, op), kind, key, value);
+            self.0.on_invoke((client, op), kind, key, value);
             self
         }
 
-        fn expect(&mut self, client: usize, op: u64, version: u64) -> &mut Story {
-            self.0.open.get_mut(&(client, op)).expect("the operation was invoked").expects =
-                Some(version);
+        fn expect(&mut self, client: usize, op: u64, version: u64) -> &mut Script {
+            self.0
+                .pending
+                .get_mut(&(client, op))
+                .expect("the operation was invoked")
+                .expected_version = Some(version);
             self
         }
 
-        fn tell(&mut self, client: usize, op: u64, end: OpEnd, version: u64) -> &mut Story {
-            self.0.at += 1;
-            self.0.returned((client, op), end, version);
+        fn complete(&mut self, client: usize, op: u64, end: OpEnd, version: u64) -> &mut Script {
+            self.0.clock += 1;
+            self.0.on_return((client, op), end, version);
             self
         }
 
-        fn find(&mut self, client: usize, op: u64, found: Found) -> &mut Story {
-            let open = self.0.open.get_mut(&(client, op)).expect("the operation was invoked");
-            open.found.push((open.key, found));
-            self.tell(client, op, OpEnd::Ok, 0)
+        fn complete_read(&mut self, client: usize, op: u64, found: ReadResult) -> &mut Script {
+            let pending = self.0.pending.get_mut(&(client, op)).expect("the operation was invoked");
+            pending.found.push((pending.key, found));
+            self.complete(client, op, OpEnd::Ok, 0)
         }
 
-        fn ends(&mut self) -> Result<(), String> {
-            match self.within(BUDGET) {
+        fn check(&mut self) -> Result<(), String> {
+            match self.check_with_budget(BUDGET) {
                 Conclusion::Holds => Ok(()),
                 Conclusion::Violated(finding) => Err(finding.text),
                 Conclusion::Undecided(why) => Err(why),
             }
         }
 
-        fn within(&mut self, budget: u64) -> Conclusion {
+        fn check_with_budget(&mut self, budget: u64) -> Conclusion {
             self.0.judge(budget, |host| format!("c{host}"))
         }
     }
@@ -326,77 +354,82 @@ mod tests {
 
     #[test]
     fn read_must_return_last_write() {
-        let mut story = Story::default();
-        story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
-        story.ask(2, 1, "get").find(2, 1, Some((5, ONE)));
-        story.ask(1, 2, "delete").tell(1, 2, OpEnd::Ok, 6);
-        story.ask(2, 2, "get").find(2, 2, None);
-        assert_eq!(story.ends(), Ok(()));
-        let mut story = Story::default();
-        story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
-        story.ask(1, 2, "delete").tell(1, 2, OpEnd::Ok, 6);
-        story.ask(2, 2, "get").find(2, 2, Some((5, ONE)));
+        let mut script = Script::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
+        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, ONE)));
+        script.invoke(1, 2, "delete").complete(1, 2, OpEnd::Ok, 6);
+        script.invoke(2, 2, "get").complete_read(2, 2, None);
+        assert_eq!(script.check(), Ok(()));
+        let mut script = Script::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
+        script.invoke(1, 2, "delete").complete(1, 2, OpEnd::Ok, 6);
+        script.invoke(2, 2, "get").complete_read(2, 2, Some((5, ONE)));
         let text = "k, op 2 of c2: read -> \"1:1\"; not linearizable, expected read -> absent";
-        assert_eq!(story.ends(), Err(text.to_string()));
+        assert_eq!(script.check(), Err(text.to_string()));
     }
 
     #[test]
     fn unknown_write_may_take_effect_late_but_only_once() {
-        let mut story = Story::default();
-        story.ask(1, 1, "put").tell(1, 1, OpEnd::Unknown, 0);
-        story.ask(2, 1, "put").tell(2, 1, OpEnd::Ok, 3);
-        story.ask(3, 1, "get").find(3, 1, Some((3, 2 << 32 | 1)));
-        story.ask(3, 2, "get").find(3, 2, Some((4, ONE)));
-        assert_eq!(story.ends(), Ok(()));
-        story.ask(2, 2, "put").tell(2, 2, OpEnd::Ok, 5);
-        story.ask(3, 3, "get").find(3, 3, Some((6, ONE)));
-        assert!(story.ends().is_err());
+        let mut script = Script::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Unknown, 0);
+        script.invoke(2, 1, "put").complete(2, 1, OpEnd::Ok, 3);
+        script.invoke(3, 1, "get").complete_read(3, 1, Some((3, 2 << 32 | 1)));
+        script.invoke(3, 2, "get").complete_read(3, 2, Some((4, ONE)));
+        assert_eq!(script.check(), Ok(()));
+        script.invoke(2, 2, "put").complete(2, 2, OpEnd::Ok, 5);
+        script.invoke(3, 3, "get").complete_read(3, 3, Some((6, ONE)));
+        assert!(script.check().is_err());
     }
 
     #[test]
     fn cas_succeeds_only_on_expected_version() {
-        let blind = |expected: u64| {
-            let mut story = Story::default();
-            story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
-            story.ask(2, 1, "put").tell(2, 1, OpEnd::Ok, 6);
-            story.ask(1, 2, "cas").expect(1, 2, expected).tell(1, 2, OpEnd::Ok, 7);
-            story.ends()
+        let run = |expected: u64| {
+            let mut script = Script::default();
+            script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
+            script.invoke(2, 1, "put").complete(2, 1, OpEnd::Ok, 6);
+            script.invoke(1, 2, "cas").expect(1, 2, expected).complete(1, 2, OpEnd::Ok, 7);
+            script.check()
         };
-        assert_eq!(blind(6), Ok(()));
-        assert!(blind(5).unwrap_err().contains("cas \"1:1\" \"1:2\" -> true"));
-        assert!(blind(0).is_err());
+        assert_eq!(run(6), Ok(()));
+        assert!(run(5).unwrap_err().contains("cas \"1:1\" \"1:2\" -> true"));
+        assert!(run(0).is_err());
     }
 
     #[test]
     fn retried_operation_counts_once() {
-        let mut story = Story::default();
-        story.ask(1, 1, "put").ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5).tell(1, 1, OpEnd::Ok, 5);
-        story.ask(2, 1, "get").find(2, 1, Some((5, ONE)));
-        assert_eq!(story.ends(), Ok(()));
-        assert_eq!(story.0.keys[0].len(), 2);
+        let mut script = Script::default();
+        script.invoke(1, 1, "put").invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5).complete(
+            1,
+            1,
+            OpEnd::Ok,
+            5,
+        );
+        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, ONE)));
+        assert_eq!(script.check(), Ok(()));
+        assert_eq!(script.0.ops_by_key[0].len(), 2);
     }
 
     #[test]
     fn exhausted_budget_leaves_long_histories_undecided() {
         let long = || {
-            let mut story = Story::default();
+            let mut script = Script::default();
             for op in 1..=40 {
-                story.ask(1, op, "put").tell(1, op, OpEnd::Ok, op);
-                story.ask(2, op, "get").find(2, op, Some((op, 1 << 32 | op)));
+                script.invoke(1, op, "put").complete(1, op, OpEnd::Ok, op);
+                script.invoke(2, op, "get").complete_read(2, op, Some((op, 1 << 32 | op)));
             }
-            story
+            script
         };
-        assert_eq!(long().within(BUDGET), Conclusion::Holds);
+        assert_eq!(long().check_with_budget(BUDGET), Conclusion::Holds);
         let why =
             "k: 80 operations are too many to order; the linearizability search ran out of budget"
                 .to_string();
-        assert_eq!(long().within(400), Conclusion::Undecided(why));
+        assert_eq!(long().check_with_budget(400), Conclusion::Undecided(why));
         // A key with a short history is still checked, wherever its name sorts.
         for small in ["a", "z"] {
-            let mut story = long();
-            story.ask_of(small, 1, 41, "put").tell(1, 41, OpEnd::Ok, 50);
-            story.ask_of(small, 1, 42, "get").find(1, 42, None);
-            assert!(matches!(story.within(400), Conclusion::Violated(_)), "{small}");
+            let mut script = long();
+            script.invoke_on(small, 1, 41, "put").complete(1, 41, OpEnd::Ok, 50);
+            script.invoke_on(small, 1, 42, "get").complete_read(1, 42, None);
+            assert!(matches!(script.check_with_budget(400), Conclusion::Violated(_)), "{small}");
         }
     }
 }

@@ -22,16 +22,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use seed::check::{Check, Fact, Finding, View};
 use seed::event::{ClientEvent, KernelEvent, OpEnd};
 use seed::evidence::Evidence;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
+use crate::common::entry::always;
 use crate::common::phase::ends_load;
-use crate::common::word::always;
-use crate::generic::client::history::{ByClient, Level};
+use crate::generic::client::history::{ByClientKind, Level};
 
-pub const WORD: CheckWord = always(
+pub const WORD: CheckDefinition = always(
     "no read returns an older version than one that was acknowledged, or returned by another \
      read, before it began",
-    |argument| ByClient::<ReadFresh>::make(argument, Level::Linearizable),
+    |argument| ByClientKind::<ReadFresh>::make(argument, Level::Linearizable),
 );
 
 /// An operation's id: (client host, operation number).
@@ -39,12 +39,12 @@ type Op = (usize, u64);
 
 /// How a version became known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Known {
+enum Source {
     Written,
     Deleted,
-    Found,
+    Read,
     /// A read found the key missing after this version was known.
-    Gone,
+    ReadMissing,
 }
 
 /// A lower bound on the version that reads of a key may return.
@@ -53,31 +53,31 @@ struct Floor {
     /// The bound applies to reads that began at or after this logical time.
     since: u64,
     version: u64,
-    known: Known,
+    source: Source,
 }
 
 impl Floor {
     /// Returns the sort key of the bound: its version, then whether that version was deleted.
-    fn height(&self) -> (u64, bool) {
-        (self.version, matches!(self.known, Known::Deleted | Known::Gone))
+    fn rank(&self) -> (u64, bool) {
+        (self.version, matches!(self.source, Source::Deleted | Source::ReadMissing))
     }
 }
 
 /// The known versions and deletes of one key.
 #[derive(Default)]
-struct Key {
+struct KeyState {
     /// Lower bounds, ascending by time and rank. The last is current; the others apply to reads in
     /// flight.
     floors: VecDeque<Floor>,
     /// The highest version of an acknowledged delete.
     deleted: u64,
     /// The number of deletes that are in flight or have an unknown outcome.
-    may_delete: u64,
+    possible_deletes: u64,
 }
 
-impl Key {
+impl KeyState {
     fn raise(&mut self, floor: Floor, oldest_read: u64) {
-        if self.floors.back().is_some_and(|f| f.height() >= floor.height()) || floor.version == 0 {
+        if self.floors.back().is_some_and(|f| f.rank() >= floor.rank()) || floor.version == 0 {
             return;
         }
         self.floors.push_back(floor);
@@ -96,88 +96,88 @@ impl Key {
 #[derive(Default)]
 struct ReadFresh {
     reads_checked: u64,
-    keys: BTreeMap<String, Key>,
+    keys: BTreeMap<String, KeyState>,
     /// The key of each write in flight, and whether the write is a delete.
     writes: BTreeMap<Op, (String, bool)>,
     /// Reads in flight and their start times. `began` holds the same reads, sorted by start time.
     reads: BTreeMap<Op, u64>,
     began: BTreeSet<(u64, Op)>,
     /// A logical clock that advances whenever a version is observed.
-    moment: u64,
+    clock: u64,
 }
 
 impl ReadFresh {
-    fn asks_to_write(&mut self, op: Op, key: &str, deletes: bool) {
-        self.writes.insert(op, (key.to_string(), deletes));
-        self.key(key).may_delete += u64::from(deletes);
+    fn begin_write(&mut self, op: Op, key: &str, is_delete: bool) {
+        self.writes.insert(op, (key.to_string(), is_delete));
+        self.key(key).possible_deletes += u64::from(is_delete);
     }
 
-    fn asks_to_read(&mut self, op: Op) {
-        self.reads.insert(op, self.moment);
-        self.began.insert((self.moment, op));
+    fn begin_read(&mut self, op: Op) {
+        self.reads.insert(op, self.clock);
+        self.began.insert((self.clock, op));
     }
 
-    fn learns(&mut self, op: Op, end: OpEnd, version: u64) {
+    fn complete(&mut self, op: Op, end: OpEnd, version: u64) {
         if let Some(began) = self.reads.remove(&op) {
             self.began.remove(&(began, op));
         }
-        let Some((name, deletes)) = self.writes.remove(&op) else { return };
-        let known = if deletes { Known::Deleted } else { Known::Written };
+        let Some((name, is_delete)) = self.writes.remove(&op) else { return };
+        let source = if is_delete { Source::Deleted } else { Source::Written };
         let key = self.keys.get_mut(&name).expect("the key was inserted when the write began");
         match end {
             OpEnd::Ok if version > 0 => {
-                if deletes {
-                    key.may_delete -= 1;
+                if is_delete {
+                    key.possible_deletes -= 1;
                     key.deleted = key.deleted.max(version);
                 }
-                self.raise(&name, version, known);
+                self.raise(&name, version, source);
             }
-            OpEnd::Fail => key.may_delete -= u64::from(deletes),
+            OpEnd::Fail => key.possible_deletes -= u64::from(is_delete),
             OpEnd::Ok | OpEnd::Unknown => {}
         }
     }
 
-    fn raise(&mut self, name: &str, version: u64, known: Known) {
-        self.moment += 1;
-        let oldest = self.began.first().map_or(self.moment, |(began, _)| *began);
-        let floor = Floor { since: self.moment, version, known };
+    fn raise(&mut self, name: &str, version: u64, source: Source) {
+        self.clock += 1;
+        let oldest = self.began.first().map_or(self.clock, |(began, _)| *began);
+        let floor = Floor { since: self.clock, version, source };
         self.key(name).raise(floor, oldest);
     }
 
-    fn key(&mut self, name: &str) -> &mut Key {
+    fn key(&mut self, name: &str) -> &mut KeyState {
         if !self.keys.contains_key(name) {
-            self.keys.insert(name.to_string(), Key::default());
+            self.keys.insert(name.to_string(), KeyState::default());
         }
         self.keys.get_mut(name).expect("inserted above")
     }
 
     /// Checks the version that a read returned (`None` if the key was missing). The error describes
     /// the violation.
-    fn finds(&mut self, op: Op, name: &str, found: Option<u64>) -> Result<(), String> {
+    fn check_read(&mut self, op: Op, name: &str, found: Option<u64>) -> Result<(), String> {
         let Some(began) = self.reads.get(&op) else { return Ok(()) };
         let key = self.keys.get(name);
         let floor = key.and_then(|key| key.floor(*began)).copied();
-        let judged = match (key, floor, found) {
+        let result = match (key, floor, found) {
             (Some(key), Some(floor), None) => {
-                let gone = key.may_delete > 0 || key.deleted >= floor.version;
+                let gone = key.possible_deletes > 0 || key.deleted >= floor.version;
                 if gone { Ok(()) } else { Err((floor, "nothing".to_string())) }
             }
-            (_, Some(floor), Some(version)) if (version, false) < floor.height() => {
+            (_, Some(floor), Some(version)) if (version, false) < floor.rank() => {
                 Err((floor, format!("version {version}")))
             }
             _ => Ok(()),
         };
         match (floor, found) {
-            (_, Some(version)) => self.raise(name, version, Known::Found),
-            (Some(floor), None) => self.raise(name, floor.version, Known::Gone),
+            (_, Some(version)) => self.raise(name, version, Source::Read),
+            (Some(floor), None) => self.raise(name, floor.version, Source::ReadMissing),
             (None, None) => {}
         }
-        judged.map_err(|(floor, what)| {
-            let how = match floor.known {
-                Known::Written => "acknowledged",
-                Known::Deleted => "acknowledged as deleted",
-                Known::Found => "found by a read",
-                Known::Gone => "seen as deleted by a read",
+        result.map_err(|(floor, what)| {
+            let how = match floor.source {
+                Source::Written => "acknowledged",
+                Source::Deleted => "acknowledged as deleted",
+                Source::Read => "found by a read",
+                Source::ReadMissing => "seen as deleted by a read",
             };
             let version = floor.version;
             format!("found {what}, though version {version} had been {how} before the read began")
@@ -185,7 +185,7 @@ impl ReadFresh {
     }
 
     /// Forgets the reads in flight, which will not complete after the load phase.
-    fn load_ends(&mut self) {
+    fn end_load(&mut self) {
         self.reads.clear();
         self.began.clear();
     }
@@ -196,22 +196,23 @@ impl Check for ReadFresh {
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         if ends_load(fact, view) {
-            self.load_ends();
+            self.end_load();
         }
         match fact.get() {
             Some(ClientEvent::Invoked { op, kind, key, .. }) => match *kind {
-                "put" | "cas" => self.asks_to_write((fact.host, *op), key, false),
-                "delete" => self.asks_to_write((fact.host, *op), key, true),
-                "get" | "range" => self.asks_to_read((fact.host, *op)),
+                "put" | "cas" => self.begin_write((fact.host, *op), key, false),
+                "delete" => self.begin_write((fact.host, *op), key, true),
+                "get" | "range" => self.begin_read((fact.host, *op)),
                 _ => {}
             },
             Some(ClientEvent::Returned { op, end, version, .. }) => {
-                self.learns((fact.host, *op), *end, *version);
+                self.complete((fact.host, *op), *end, *version);
             }
             Some(ClientEvent::Read { op, key, found, .. }) => {
                 self.reads_checked += 1;
-                let judged = self.finds((fact.host, *op), key, found.map(|(version, _)| version));
-                return judged.map_err(|text| {
+                let result =
+                    self.check_read((fact.host, *op), key, found.map(|(version, _)| version));
+                return result.map_err(|text| {
                     let text = format!("op {op} of {} read {key} and {text}", view.name(fact.host));
                     Finding::at(fact.host, text)
                 });
@@ -233,52 +234,52 @@ mod tests {
     const READ: Op = (9, 100);
 
     fn write(check: &mut ReadFresh, op: Op, version: u64) {
-        check.asks_to_write(op, "k", false);
-        check.learns(op, OpEnd::Ok, version);
+        check.begin_write(op, "k", false);
+        check.complete(op, OpEnd::Ok, version);
     }
 
     fn delete(check: &mut ReadFresh, op: Op, end: OpEnd, version: u64) {
-        check.asks_to_write(op, "k", true);
-        check.learns(op, end, version);
+        check.begin_write(op, "k", true);
+        check.complete(op, end, version);
     }
 
     /// Returns a check in which key `k` was acknowledged at version 5 before a read began.
-    fn ledger() -> ReadFresh {
+    fn with_pending_read() -> ReadFresh {
         let mut check = ReadFresh::default();
         write(&mut check, (8, 1), 5);
-        check.asks_to_read(READ);
+        check.begin_read(READ);
         check
     }
 
     #[test]
     fn acknowledged_or_newer_version_passes() {
         for version in [5, 6, 90] {
-            ledger().finds(READ, "k", Some(version)).unwrap();
+            with_pending_read().check_read(READ, "k", Some(version)).unwrap();
         }
-        ledger().finds(READ, "other", None).unwrap();
+        with_pending_read().check_read(READ, "other", None).unwrap();
     }
 
     #[test]
     fn older_version_or_missing_key_fails() {
-        let text = ledger().finds(READ, "k", Some(4)).unwrap_err();
+        let text = with_pending_read().check_read(READ, "k", Some(4)).unwrap_err();
         assert_eq!(
             text,
             "found version 4, though version 5 had been acknowledged before the read began"
         );
-        let text = ledger().finds(READ, "k", None).unwrap_err();
+        let text = with_pending_read().check_read(READ, "k", None).unwrap_err();
         assert!(text.starts_with("found nothing, though version 5"), "{text}");
     }
 
     #[test]
     fn concurrent_write_does_not_constrain_read() {
-        let mut check = ledger();
+        let mut check = with_pending_read();
         for version in 6..200 {
             write(&mut check, (8, version), version);
         }
-        check.finds(READ, "k", Some(5)).unwrap();
-        assert!(check.finds(READ, "k", Some(4)).is_err());
-        check.asks_to_read((7, 1));
-        assert!(check.finds((7, 1), "k", Some(198)).is_err());
+        check.check_read(READ, "k", Some(5)).unwrap();
+        assert!(check.check_read(READ, "k", Some(4)).is_err());
+        check.begin_read((7, 1));
+        assert!(check.check_read((7, 1), "k", Some(198)).is_err());
     }
 
     #[test]
@@ -288,33 +289,33 @@ mod tests {
             write(&mut check, (8, version), version);
         }
         assert_eq!(check.keys["k"].floors.len(), 1);
-        check.asks_to_read(READ);
+        check.begin_read(READ);
         for version in 100..110 {
             write(&mut check, (8, version), version);
         }
         assert_eq!(check.keys["k"].floors.len(), 11);
-        check.learns(READ, OpEnd::Ok, 0);
+        check.complete(READ, OpEnd::Ok, 0);
         write(&mut check, (8, 110), 110);
         assert_eq!(check.keys["k"].floors.len(), 1);
     }
 
     #[test]
     fn key_may_be_missing_after_possible_delete() {
-        let mut under_way = ledger();
-        under_way.asks_to_write((8, 2), "k", true);
-        under_way.finds(READ, "k", None).unwrap();
-        let mut unknown = ledger();
+        let mut in_flight = with_pending_read();
+        in_flight.begin_write((8, 2), "k", true);
+        in_flight.check_read(READ, "k", None).unwrap();
+        let mut unknown = with_pending_read();
         delete(&mut unknown, (8, 2), OpEnd::Unknown, 0);
-        unknown.finds(READ, "k", None).unwrap();
-        let mut later = ledger();
+        unknown.check_read(READ, "k", None).unwrap();
+        let mut later = with_pending_read();
         delete(&mut later, (8, 2), OpEnd::Ok, 6);
-        later.finds(READ, "k", None).unwrap();
-        let mut earlier = ledger();
+        later.check_read(READ, "k", None).unwrap();
+        let mut earlier = with_pending_read();
         delete(&mut earlier, (8, 2), OpEnd::Ok, 4);
-        assert!(earlier.finds(READ, "k", None).is_err());
-        let mut failed = ledger();
+        assert!(earlier.check_read(READ, "k", None).is_err());
+        let mut failed = with_pending_read();
         delete(&mut failed, (8, 2), OpEnd::Fail, 0);
-        assert!(failed.finds(READ, "k", None).is_err());
+        assert!(failed.check_read(READ, "k", None).is_err());
     }
 
     #[test]
@@ -322,53 +323,55 @@ mod tests {
         let mut check = ReadFresh::default();
         write(&mut check, (8, 1), 5);
         delete(&mut check, (8, 2), OpEnd::Ok, 7);
-        check.asks_to_read(READ);
-        check.finds(READ, "k", None).unwrap();
-        check.finds(READ, "k", Some(8)).unwrap();
-        assert!(check.finds(READ, "k", Some(5)).unwrap_err().contains("acknowledged as deleted"));
+        check.begin_read(READ);
+        check.check_read(READ, "k", None).unwrap();
+        check.check_read(READ, "k", Some(8)).unwrap();
+        assert!(
+            check.check_read(READ, "k", Some(5)).unwrap_err().contains("acknowledged as deleted")
+        );
     }
 
     #[test]
     fn write_with_unknown_outcome_constrains_reads_once_observed() {
-        let mut check = ledger();
-        check.asks_to_write((8, 2), "k", false);
-        check.learns((8, 2), OpEnd::Unknown, 0);
-        check.finds(READ, "k", Some(6)).unwrap();
-        check.finds(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
-        check.asks_to_read((7, 1));
-        assert!(check.finds((7, 1), "k", Some(5)).unwrap_err().contains("found by a read"));
+        let mut check = with_pending_read();
+        check.begin_write((8, 2), "k", false);
+        check.complete((8, 2), OpEnd::Unknown, 0);
+        check.check_read(READ, "k", Some(6)).unwrap();
+        check.check_read(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
+        check.begin_read((7, 1));
+        assert!(check.check_read((7, 1), "k", Some(5)).unwrap_err().contains("found by a read"));
     }
 
     #[test]
     fn version_seen_as_deleted_must_not_reappear() {
-        let mut check = ledger();
+        let mut check = with_pending_read();
         delete(&mut check, (8, 2), OpEnd::Unknown, 0);
-        check.finds(READ, "k", None).unwrap();
-        check.finds(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
-        check.asks_to_read((7, 1));
-        check.finds((7, 1), "k", None).expect("the key is still deleted");
-        check.finds((7, 1), "k", Some(6)).expect("a later write");
-        let text = check.finds((7, 1), "k", Some(5)).unwrap_err();
+        check.check_read(READ, "k", None).unwrap();
+        check.check_read(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
+        check.begin_read((7, 1));
+        check.check_read((7, 1), "k", None).expect("the key is still deleted");
+        check.check_read((7, 1), "k", Some(6)).expect("a later write");
+        let text = check.check_read((7, 1), "k", Some(5)).unwrap_err();
         assert!(text.contains("version 5 had been seen as deleted by a read"), "{text}");
     }
 
     #[test]
     fn missing_key_rules_out_only_versions_known_when_the_read_began() {
-        let mut check = ledger();
+        let mut check = with_pending_read();
         write(&mut check, (8, 2), 7);
         delete(&mut check, (8, 3), OpEnd::Unknown, 0);
         check
-            .finds(READ, "k", None)
+            .check_read(READ, "k", None)
             .expect("the delete may have happened between versions 5 and 7");
-        check.asks_to_read((7, 1));
-        check.finds((7, 1), "k", Some(7)).unwrap();
+        check.begin_read((7, 1));
+        check.check_read((7, 1), "k", Some(7)).unwrap();
     }
 
     #[test]
     fn pending_reads_are_dropped_when_load_ends() {
-        let mut check = ledger();
-        check.load_ends();
-        check.finds(READ, "k", Some(1)).unwrap();
+        let mut check = with_pending_read();
+        check.end_load();
+        check.check_read(READ, "k", Some(1)).unwrap();
         assert!(check.began.is_empty());
     }
 }

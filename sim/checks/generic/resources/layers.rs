@@ -9,15 +9,15 @@
 //! value), and what the device itself writes.
 
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
      (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
      log bytes)",
-    plain::<Layers>,
+    without_argument::<Layers>,
 );
 
 #[derive(Default)]
@@ -25,12 +25,12 @@ struct Layers;
 
 /// The bytes that one node has written.
 #[derive(Clone, Copy)]
-struct Written {
+struct BytesWritten {
     wal: u64,
     snapshot: u64,
 }
 
-impl Written {
+impl BytesWritten {
     /// Returns the total bytes written per byte of log, in thousandths.
     fn factor(self) -> Option<u64> {
         let all = u128::from(self.wal) + u128::from(self.snapshot);
@@ -39,15 +39,15 @@ impl Written {
     }
 }
 
-fn all(nodes: &[Written]) -> Vec<Measure> {
-    let most = |of: fn(&Written) -> u64| nodes.iter().map(of).max().unwrap_or(0);
-    let one = |name, value, unit| Measure { name, value, unit };
+fn metrics(nodes: &[BytesWritten]) -> Vec<Measure> {
+    let max_of = |of: fn(&BytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
+    let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
-        one("wal_written_bytes", most(|w| w.wal), Unit::Bytes),
-        one("snapshot_written_bytes", most(|w| w.snapshot), Unit::Bytes),
+        metric("wal_written_bytes", max_of(|w| w.wal), Unit::Bytes),
+        metric("snapshot_written_bytes", max_of(|w| w.snapshot), Unit::Bytes),
     ];
     let factor = nodes.iter().filter_map(|w| w.factor()).max();
-    out.extend(factor.map(|value| one("disk_write_factor", value, Unit::Ratio)));
+    out.extend(factor.map(|value| metric("disk_write_factor", value, Unit::Ratio)));
     out
 }
 
@@ -59,11 +59,11 @@ impl Check for Layers {
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let of = |host| Written {
+        let of = |host| BytesWritten {
             wal: view.written(host, "wal"),
             snapshot: view.written(host, "snapshot"),
         };
-        all(&(0..view.nodes()).map(of).collect::<Vec<_>>())
+        metrics(&(0..view.nodes()).map(of).collect::<Vec<_>>())
     }
 }
 
@@ -73,14 +73,17 @@ mod tests {
 
     #[test]
     fn each_metric_is_the_maximum_over_nodes() {
-        let nodes = [Written { wal: 4_000, snapshot: 0 }, Written { wal: 2_000, snapshot: 3_000 }];
-        let values: Vec<u64> = all(&nodes).iter().map(|m| m.value).collect();
+        let nodes = [
+            BytesWritten { wal: 4_000, snapshot: 0 },
+            BytesWritten { wal: 2_000, snapshot: 3_000 },
+        ];
+        let values: Vec<u64> = metrics(&nodes).iter().map(|m| m.value).collect();
         assert_eq!(values, [4_000, 3_000, 2_500]);
-        assert!(all(&nodes).iter().all(|m| WORD.about.contains(m.name)));
+        assert!(metrics(&nodes).iter().all(|m| WORD.about.contains(m.name)));
     }
 
     #[test]
     fn node_without_log_has_no_factor() {
-        assert_eq!(all(&[Written { wal: 0, snapshot: 9 }]).len(), 2);
+        assert_eq!(metrics(&[BytesWritten { wal: 0, snapshot: 9 }]).len(), 2);
     }
 }

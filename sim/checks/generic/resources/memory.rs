@@ -8,16 +8,16 @@
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::word::{measured, plain};
+use crate::common::entry::{metric_group, without_argument};
 
-pub const WORD: CheckWord = measured(
+pub const WORD: CheckDefinition = metric_group(
     "measures memory: heap_max and heap_end (peak and final use of the largest node process), \
      gc_pause_max and gc_pause_total (garbage collection pauses), collections (full \
      collections), oom_kills (out-of-memory kills), allocated_bytes (maximum per node), \
      client_heap_max (peak use of a client process, if its workload reports it)",
-    plain::<Memory>,
+    without_argument::<Memory>,
 );
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ struct Memory {
 }
 
 impl Memory {
-    fn note(&mut self, event: &KernelEvent) {
+    fn record(&mut self, event: &KernelEvent) {
         match event {
             KernelEvent::Collected { full, ns, .. } => {
                 self.pause_max = self.pause_max.max(*ns);
@@ -47,26 +47,26 @@ impl Check for Memory {
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.note(event);
+            self.record(event);
         }
         Ok(())
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let most = |of: &dyn Fn(usize) -> u64| (0..view.nodes()).map(of).max().unwrap_or(0);
-        let one = |name, value, unit| Measure { name, value, unit };
+        let max = |of: &dyn Fn(usize) -> u64| (0..view.nodes()).map(of).max().unwrap_or(0);
+        let metric = |name, value, unit| Measure { name, value, unit };
         let clients =
             (view.nodes()..view.hosts()).map(|host| view.held_max(host)).max().unwrap_or(0);
         let mut out = vec![
-            one("heap_max", most(&|host| view.held_max(host)), Unit::Bytes),
-            one("heap_end", most(&|host| view.held(host)), Unit::Bytes),
-            one("gc_pause_max", self.pause_max, Unit::Time),
-            one("gc_pause_total", self.pause_total, Unit::Time),
-            one("collections", self.collections, Unit::Count),
-            one("oom_kills", self.kills, Unit::Count),
-            one("allocated_bytes", most(&|host| view.allocated(host)), Unit::Bytes),
+            metric("heap_max", max(&|host| view.held_max(host)), Unit::Bytes),
+            metric("heap_end", max(&|host| view.held(host)), Unit::Bytes),
+            metric("gc_pause_max", self.pause_max, Unit::Time),
+            metric("gc_pause_total", self.pause_total, Unit::Time),
+            metric("collections", self.collections, Unit::Count),
+            metric("oom_kills", self.kills, Unit::Count),
+            metric("allocated_bytes", max(&|host| view.allocated(host)), Unit::Bytes),
         ];
-        out.extend((clients > 0).then(|| one("client_heap_max", clients, Unit::Bytes)));
+        out.extend((clients > 0).then(|| metric("client_heap_max", clients, Unit::Bytes)));
         out
     }
 }
@@ -79,10 +79,10 @@ mod tests {
     fn pauses_add_up_and_only_full_collections_count() {
         let mut check = Memory::default();
         for (full, ns) in [(false, 30), (true, 500), (true, 200)] {
-            check.note(&KernelEvent::Collected { full, live: 1, garbage: 2, ns });
+            check.record(&KernelEvent::Collected { full, live: 1, garbage: 2, ns });
         }
-        check.note(&KernelEvent::OutOfMemory { held: 9 });
-        check.note(&KernelEvent::Crashed { tasks: 1 });
+        check.record(&KernelEvent::OutOfMemory { held: 9 });
+        check.record(&KernelEvent::Crashed { tasks: 1 });
         assert_eq!((check.pause_max, check.pause_total), (500, 730));
         assert_eq!((check.collections, check.kills), (2, 1));
     }

@@ -4,16 +4,17 @@
 
 use seed::check::Fact;
 use seed::event::KernelEvent;
-use seed::registry::CheckWord;
+use seed::registry::CheckDefinition;
 
-use crate::common::counter::seen;
-use crate::common::word::sometimes;
+use crate::common::counter::event_counter;
+use crate::common::entry::sometimes;
 
-pub const WORD: CheckWord = sometimes("a power loss discarded bytes that were not fsynced", |a| {
-    seen::<KernelEvent>(a, sees)
-});
+pub const WORD: CheckDefinition =
+    sometimes("a power loss discarded bytes that were not fsynced", |a| {
+        event_counter::<KernelEvent>(a, is_match)
+    });
 
-fn sees(fact: &Fact<'_>) -> bool {
+fn is_match(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(KernelEvent::PowerLost { lost: 1.., .. }))
 }
 
@@ -24,10 +25,10 @@ mod tests {
 
     #[test]
     fn only_power_loss_that_discards_bytes_counts() {
-        let of = |lost| KernelEvent::PowerLost { unsynced: 9, lost, names: 0 };
-        let kept = of(0);
-        let lost = of(1);
-        assert_eq!(count(sees, &[(0, &KernelEvent::Crashed { tasks: 3 }), (0, &kept)]), 0);
-        assert_eq!(count(sees, &[(0, &lost), (0, &kept), (0, &lost)]), 2);
+        let power_loss = |lost| KernelEvent::PowerLost { unsynced: 9, lost, names: 0 };
+        let kept = power_loss(0);
+        let lost = power_loss(1);
+        assert_eq!(count(is_match, &[(0, &KernelEvent::Crashed { tasks: 3 }), (0, &kept)]), 0);
+        assert_eq!(count(is_match, &[(0, &lost), (0, &kept), (0, &lost)]), 2);
     }
 }

@@ -9,7 +9,7 @@ use kernel::parallel::jobs;
 use kernel::seeds::{Shard, shard};
 use kernel::sweep::{Directory, Isolation, Resume, SweepConfig, Tolerance};
 
-use super::values::{share, size};
+use super::values::{fraction, size};
 
 /// Flags for sharding, worker processes, resource limits and result storage.
 #[derive(Clone, Debug, Args)]
@@ -60,11 +60,11 @@ impl Runner {
 pub struct ToleranceArgs {
     /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
     /// the sweep.
-    #[arg(long, value_name = "FRACTION", value_parser = share, default_value = "1%")]
+    #[arg(long, value_name = "FRACTION", value_parser = fraction, default_value = "1%")]
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous` (test nothing) without failing the sweep,
     /// rounded up to a whole seed.
-    #[arg(long, value_name = "FRACTION", value_parser = share, default_value = "10%")]
+    #[arg(long, value_name = "FRACTION", value_parser = fraction, default_value = "10%")]
     pub vacuous_max: Ratio,
 }
 

@@ -16,7 +16,7 @@ pub fn size(text: &str) -> Result<Size, String> {
 }
 
 /// Parses a fraction of the seeds, such as `10%` or `0.1`.
-pub fn share(text: &str) -> Result<Ratio, String> {
+pub fn fraction(text: &str) -> Result<Ratio, String> {
     host::unit::parse_ratio(text)
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kernel::error::Error;
-use kernel::files::writable;
+use kernel::files::check_writable;
 use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
@@ -81,7 +81,7 @@ pub enum LinksArg {
 
 /// Runs the real and the simulated cluster, and prints their metrics side by side.
 pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
-    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
+    args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = CompareConfig {
         dir: args.dir.clone(),
         profile: args.profile.clone(),
@@ -102,7 +102,7 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
     let interrupt = Interrupt::listen()?;
     remove_scratch_on(&interrupt, comparison.directory());
     let result = comparison.run(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.came();
+    let interrupted = interrupt.claim_if_stopped();
     if interrupted {
         if result.is_empty() {
             err("interrupted before the first table was complete\n");

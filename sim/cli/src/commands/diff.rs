@@ -31,7 +31,7 @@ pub struct Args {
 /// The arguments of one of the two runs.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true)]
-struct Typed {
+struct RunArgs {
     what: String,
     #[command(flatten)]
     changes: ChangeArgs,
@@ -43,7 +43,9 @@ struct Typed {
 pub fn diff(session: &Session, args: &Args) -> Result<i32, Error> {
     let [a, b] = split(&args.words)?;
     let result = kernel::diff::diff(session, side(session, &a)?, side(session, &b)?)?;
-    let label = |typed: &Typed| format!("{}{}", quoted(&typed.what), typed.changes.typed());
+    let label = |run_args: &RunArgs| {
+        format!("{}{}", quoted(&run_args.what), run_args.changes.shell_arguments())
+    };
     let is_json = a.format == Format::Json || b.format == Format::Json;
     let render = if is_json { report::diff::json } else { report::diff::text };
     out(&render([&label(&a), &label(&b)], &result));
@@ -52,23 +54,25 @@ pub fn diff(session: &Session, args: &Args) -> Result<i32, Error> {
 
 /// Splits the arguments into those of run A and those of run B. An option belongs to the run before
 /// it.
-fn split(words: &[String]) -> Result<[Typed; 2], Error> {
+fn split(words: &[String]) -> Result<[RunArgs; 2], Error> {
     let mut sides: Vec<Vec<&String>> = Vec::new();
     let mut rest = words.iter();
-    let mut sets = false;
+    let mut in_set = false;
     while let Some(word) = rest.next() {
         if !word.starts_with("--") {
             match sides.last_mut() {
                 // `--set` takes several values.
-                Some(side) if sets && word.contains('=') && !word.contains('@') => side.push(word),
+                Some(side) if in_set && word.contains('=') && !word.contains('@') => {
+                    side.push(word)
+                }
                 _ => {
-                    sets = false;
+                    in_set = false;
                     sides.push(vec![word]);
                 }
             }
             continue;
         }
-        sets = word == "--set";
+        in_set = word == "--set";
         let Some(side) = sides.last_mut() else {
             return Err(Error::usage(format!("`{word}` must follow the run that it applies to")));
         };
@@ -84,25 +88,25 @@ fn split(words: &[String]) -> Result<[Typed; 2], Error> {
         ))
     })?;
     let [a, b] = sides.map(|words| {
-        Typed::try_parse_from(words).map_err(|e| {
+        RunArgs::try_parse_from(words).map_err(|e| {
             Error::usage(e.to_string().trim_end().trim_start_matches("error: ").to_string())
         })
     });
     Ok([a?, b?])
 }
 
-fn side(session: &Session, typed: &Typed) -> Result<Side, Error> {
-    let Some((name, number)) = typed.what.rsplit_once('@') else {
-        let path = Path::new(&typed.what);
+fn side(session: &Session, run_args: &RunArgs) -> Result<Side, Error> {
+    let Some((name, number)) = run_args.what.rsplit_once('@') else {
+        let path = Path::new(&run_args.what);
         if !path.exists() {
-            let text = format!("`{}` is neither SCENARIO@SEED nor a trace file", typed.what);
+            let text = format!("`{}` is neither SCENARIO@SEED nor a trace file", run_args.what);
             return Err(Error::usage(text));
         }
         return Ok(Side::Recorded(trace_file::read(path)?));
     };
     let seed = seed(number).map_err(Error::usage)?;
-    let scenario = session.scenario(name, &typed.changes.sets)?;
-    let options = session.options(&scenario, Some(seed), &typed.changes, Trace::Off)?;
+    let scenario = session.scenario(name, &run_args.changes.sets)?;
+    let options = session.options(&scenario, Some(seed), &run_args.changes, Trace::Off)?;
     Ok(Side::Seed(scenario, Box::new(options)))
 }
 

@@ -16,7 +16,7 @@ use report::terminal::{err, out};
 use crate::args::Format;
 
 /// The text after the options in `judge --help`.
-const MORE: &str = "\
+const AFTER_HELP: &str = "\
 The file format is detected from the content. Files may be gzipped.
   Jepsen and Maelstrom EDN    {:process 0, :type :invoke, :f :read, :value nil}, bare or in a list
   their logs and history.txt  INFO jepsen.util - 0 :invoke :read nil
@@ -86,7 +86,7 @@ If several apply, the lowest is used.";
 
 /// The arguments of `judge`.
 #[derive(Debug, Args)]
-#[command(after_help = MORE)]
+#[command(after_help = AFTER_HELP)]
 pub struct Judge {
     /// History files, or `-` for standard input.
     #[arg(value_name = "FILE", required = true)]
@@ -132,9 +132,9 @@ pub struct Judge {
 fn one_of<T: Copy + Send + Sync>(
     all: &'static [(&'static str, T)],
 ) -> impl TypedValueParser<Value = T> {
-    let meant = move |word: String| all.iter().find(|one| one.0 == word).map(|one| one.1);
+    let lookup = move |word: String| all.iter().find(|one| one.0 == word).map(|one| one.1);
     PossibleValuesParser::new(all.iter().map(|one| one.0))
-        .try_map(move |word| meant(word).ok_or("unknown"))
+        .try_map(move |word| lookup(word).ok_or("unknown"))
 }
 
 impl Judge {

@@ -27,8 +27,8 @@ pub enum Man {
 impl Man {
     /// Generates the completions or man pages for `command`, and returns the text for stdout.
     pub fn text(&self, command: Command) -> io::Result<String> {
-        let started = std::env::args_os().next().unwrap_or_default();
-        let name = Path::new(&started).file_name().unwrap_or_default().to_string_lossy();
+        let argv0 = std::env::args_os().next().unwrap_or_default();
+        let name = Path::new(&argv0).file_name().unwrap_or_default().to_string_lossy();
         let name: &'static str = name.into_owned().leak();
         let mut command = command.name(name).bin_name(name);
         let mut text = Vec::new();

@@ -59,12 +59,12 @@ pub fn plants(session: &Session, args: &Args) -> Result<i32, Error> {
     let interrupt = Interrupt::listen()?;
     let handle = search.handle();
     let format = args.format;
-    interrupt.last_words(move || {
+    interrupt.set_fallback(move || {
         print(&handle, format);
         std::process::exit(exit::INTERRUPTED);
     });
     let ran = search.run(&|| interrupt.is_stopped());
-    let interrupted = interrupt.came();
+    let interrupted = interrupt.claim_if_stopped();
     let code = print(&search.handle(), format);
     ran?;
     Ok(if interrupted { exit::INTERRUPTED } else { code })

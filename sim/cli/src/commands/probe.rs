@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::unit::{Size, parse_size};
 use kernel::error::Error;
-use kernel::files::{writable, write_atomically};
+use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
@@ -67,14 +67,14 @@ pub struct Args {
 /// Measures the disk and the links, and writes a profile.
 pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
     if let Some(address) = &args.listen {
-        let echo = Echo::at(address)?;
+        let echo = Echo::listen(address)?;
         err(&format!("listening for probes on {}; press Ctrl-C to stop\n", echo.address));
-        echo.until_idle(Duration::from_secs(3_600));
+        echo.wait_until_idle(Duration::from_secs(3_600));
         return Ok(exit::OK);
     }
-    let measures = args.dir.is_some() || !args.peers.is_empty();
+    let should_measure = args.dir.is_some() || !args.peers.is_empty();
     let machine = args.machine.spec();
-    if !measures && args.fio.is_none() && args.ping.is_none() && !machine.is_given() {
+    if !should_measure && args.fio.is_none() && args.ping.is_none() && !machine.is_given() {
         return Err(Error::usage(
             "no input for a profile; give a directory or --peer to measure, or use --fio, \
              --ping, --rtt or --fsync",
@@ -83,7 +83,7 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
     if args.out.as_ref().is_some_and(|path| !host::text::is_toml(&path.to_string_lossy())) {
         return Err(Error::usage("--out: the file name must end in .toml"));
     }
-    args.out.as_deref().map_or(Ok(()), |path| writable(path, "toml"))?;
+    args.out.as_deref().map_or(Ok(()), |path| check_writable(path, "toml"))?;
     let config = ProbeConfig {
         machine,
         fio: args.fio.clone(),
@@ -96,11 +96,11 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
         rate: args.rate,
     };
     let mut probe = Probe::new(session, config)?;
-    let interrupted = measures && measure(&mut probe, args)?;
+    let interrupted = should_measure && measure(&mut probe, args)?;
     let profile = probe.profile();
     let mut file = args.out.as_deref();
-    if let Some(kept) = file.take_if(|path| interrupted && path.exists()) {
-        err(&format!("{} was not overwritten; printing the profile instead\n", kept.display()));
+    if let Some(existing) = file.take_if(|path| interrupted && path.exists()) {
+        err(&format!("{} was not overwritten; printing the profile instead\n", existing.display()));
     }
     if let Some(path) = file {
         let replaced = if path.exists() { ", replacing the existing file" } else { "" };
@@ -126,7 +126,7 @@ fn measure(probe: &mut Probe, args: &Args) -> Result<bool, Error> {
         remove_scratch_on(&interrupt, dir);
     }
     probe.measure(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.came();
+    let interrupted = interrupt.claim_if_stopped();
     if interrupted {
         err("interrupted; the profile is based on the measurements so far\n");
     }

@@ -60,9 +60,9 @@ pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Error> {
         jobs: jobs(args.jobs),
     };
     let interrupt = Interrupt::listen()?;
-    interrupt.farewell(INTERRUPTED);
+    interrupt.set_fallback_message(INTERRUPTED);
     let Some(result) = published::run(session, &config, &interrupt)? else {
-        if interrupt.claim() {
+        if interrupt.claim_output() {
             err(INTERRUPTED);
         }
         return Ok(exit::INTERRUPTED);

@@ -15,7 +15,7 @@ use kernel::diagnosis::Diagnosis;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
-use kernel::observe::{Audience, Observer};
+use kernel::observe::{Observer, RunObservers};
 use kernel::origin::Origin;
 use kernel::outcome::{Examined, Outcome};
 use kernel::replay::{Replay, exact_plan};
@@ -23,9 +23,9 @@ use kernel::run::{Options, examine};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
-use report::progress::meanwhile;
+use report::progress::with_periodic_updates;
 use report::run::files::RunFiles;
-use report::run::page::{Figures, Page};
+use report::run::text::{MetricFilter, RunReport};
 use report::terminal::{err, out};
 
 use super::cause;
@@ -91,12 +91,12 @@ pub struct Run {
 /// Runs one seed and prints its report.
 pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
-    let options = session.options(&scenario, args.seed, &args.changes, level(args))?;
+    let options = session.options(&scenario, args.seed, &args.changes, trace_level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
     let options = Options { window, ..options };
     let seed = options.seed;
     check_plan_path(args)?;
-    let cure = if args.no_cure { None } else { session.cure(&scenario)? };
+    let cure = if args.no_cure { None } else { session.fix(&scenario)? };
     if let Some(filter) = &args.log {
         report::log::start(filter)?;
     }
@@ -122,16 +122,16 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
         kernel::trace_file::write(path, &outcome.entries)?;
         err(&format!("trace saved to {}\n", path.display()));
     }
-    let page = Page {
-        typed: args.changes.typed(),
+    let page = RunReport {
+        change_args: args.changes.shell_arguments(),
         evidence: &examined.evidence,
         diagnosis: match args.format {
             Format::Human => diagnose(session, &args.scenario, &args.changes, &examined)?,
             Format::Json => None,
         },
-        cure: cure.as_ref().map(|cure| &cure.outcome),
-        traced: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
-        ..Page::new(session, &args.scenario, &scenario, outcome)
+        fix: cure.as_ref().map(|cure| &cure.outcome),
+        with_trace: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
+        ..RunReport::new(session, &args.scenario, &scenario, outcome)
     };
     files.write_report(&page)?;
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
@@ -143,7 +143,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
         // A run with an observer always records a trace. Drop it, since none was requested.
         Format::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
-            out(&Page { outcome, ..page }.render());
+            out(&RunReport { outcome, ..page }.render());
         }
         Format::Human => out(&page.render_with_trace()),
     }
@@ -163,39 +163,40 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
 /// Runs a seed and returns its report, as `run` prints it but with only the metrics that the scenario names.
 pub fn report(
     session: &Session,
-    asked: &str,
+    name_or_path: &str,
     changes: &Changes,
     seed: u64,
 ) -> Result<String, Error> {
-    let scenario = session.scenario(asked, &changes.sets)?;
+    let scenario = session.scenario(name_or_path, &changes.sets)?;
     let options = session.options(&scenario, Some(seed), changes, Trace::Short)?;
     let examined = with_progress(session, &scenario, &options, None)?;
-    let page = Page {
-        typed: changes.typed(),
+    let page = RunReport {
+        change_args: changes.shell_arguments(),
         evidence: &examined.evidence,
-        diagnosis: diagnose(session, asked, changes, &examined)?,
-        figures: Figures::Asked,
-        ..Page::new(session, asked, &scenario, &examined.outcome)
+        diagnosis: diagnose(session, name_or_path, changes, &examined)?,
+        metrics: MetricFilter::Listed,
+        ..RunReport::new(session, name_or_path, &scenario, &examined.outcome)
     };
     Ok(page.render())
 }
 
 fn diagnose(
     session: &Session,
-    asked: &str,
+    name_or_path: &str,
     changes: &Changes,
     run: &Examined,
 ) -> Result<Option<Diagnosis>, Error> {
-    kernel::diagnosis::diagnose(session, asked, changes, run, &|scenario, options| {
+    kernel::diagnosis::diagnose(session, name_or_path, changes, run, &|scenario, options| {
         with_progress(session, scenario, options, None)
     })
 }
 
 /// Rejects a `--keep-plan` path that would overwrite the scenario file.
 fn check_plan_path(args: &Run) -> Result<(), Error> {
-    let place = |path: &Path| std::fs::canonicalize(path).ok();
-    let own = place(Path::new(&args.scenario)).filter(|own| own.is_file());
-    if own.is_some() && args.keep_plan.as_deref().and_then(place) == own {
+    let canonical = |path: &Path| std::fs::canonicalize(path).ok();
+    let scenario_file =
+        canonical(Path::new(&args.scenario)).filter(|scenario_file| scenario_file.is_file());
+    if scenario_file.is_some() && args.keep_plan.as_deref().and_then(canonical) == scenario_file {
         return Err(Error::usage(
             "--keep-plan would overwrite the scenario file; choose another path",
         ));
@@ -212,9 +213,9 @@ fn with_progress(
 ) -> Result<Examined, Error> {
     let mut progress = report::run::progress::line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
-    let audience = Audience { reached_ns: Some(reached_ns.clone()), observer };
-    let outcome = meanwhile(
-        || progress.reached(reached_ns.load(Ordering::Relaxed)),
+    let audience = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
+    let outcome = with_periodic_updates(
+        || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed)),
         || examine(scenario, session.registry, options, audience),
     );
     progress.clear();
@@ -222,7 +223,7 @@ fn with_progress(
 }
 
 /// Returns the trace level that the requested output needs.
-fn level(args: &Run) -> Trace {
+fn trace_level(args: &Run) -> Trace {
     match (args.trace, args.format) {
         (Some(TraceLevel::Full), Format::Human) => Trace::Full,
         (Some(TraceLevel::Off), _) | (_, Format::Json) if args.log.is_none() => Trace::Off,

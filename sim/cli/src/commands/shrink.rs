@@ -18,7 +18,7 @@ use kernel::replay::save_shrunk;
 use kernel::session::Session;
 use kernel::shrink::{Budget, Failure, ShrinkResult, Shrinker};
 use report::interrupt::Interrupt;
-use report::run::page::Page;
+use report::run::text::RunReport;
 use report::terminal::{err, out};
 
 use crate::args::{ChangeArgs, Format, seed};
@@ -61,8 +61,8 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
         Failure::of(&outcome, &scenario).ok_or_else(|| report::shrink::no_failure(&outcome))?;
     let is_human = args.format == Format::Human;
     if is_human {
-        let page = Page::new(session, &args.scenario, &scenario, &outcome);
-        out(&Page { typed: args.changes.typed(), ..page }.opening());
+        let page = RunReport::new(session, &args.scenario, &scenario, &outcome);
+        out(&RunReport { change_args: args.changes.shell_arguments(), ..page }.opening());
     }
     let interrupt = Interrupt::listen()?;
     let mut budget = Budget::new(args.budget, jobs(args.jobs));
@@ -77,11 +77,11 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
         changes: args.changes.0.clone(),
         format: args.format,
         root: session.root(),
-        directory: (!args.keep).then(|| session.state("shrink")),
+        directory: (!args.keep).then(|| session.state_dir("shrink")),
         started,
     };
     let latest = Arc::new(Mutex::new(shrinker.initial().clone()));
-    interrupt.last_words({
+    interrupt.set_fallback({
         let output = output.clone();
         let latest = latest.clone();
         move || {
@@ -96,7 +96,7 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
             out(&report::shrink::last_step(result, started.elapsed()));
         }
     });
-    let interrupted = interrupt.came();
+    let interrupted = interrupt.claim_if_stopped();
     output.finish(&result)?;
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }

@@ -6,7 +6,7 @@ use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::exit;
 use kernel::run::Options;
-use kernel::session::{Session, known};
+use kernel::session::{Session, require_known};
 use report::terminal::out;
 use report::text::instant;
 
@@ -22,7 +22,7 @@ pub struct Args {
     pub seed: Option<u64>,
     /// The time since the start of the run: `1.25s`, `'1.445 976'` as printed in timelines, or
     /// `end`.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_at)]
     pub at: u64,
     /// Show only this host, such as n1 or c2 (repeatable).
     #[arg(long = "host", value_name = "HOST")]
@@ -35,7 +35,7 @@ pub struct Args {
 }
 
 /// Parses `--at` into nanoseconds. `end` becomes `u64::MAX`.
-fn moment(text: &str) -> Result<u64, String> {
+fn parse_at(text: &str) -> Result<u64, String> {
     if text.trim() == "end" { Ok(u64::MAX) } else { parse_instant(text) }
 }
 
@@ -46,7 +46,7 @@ pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
     let seed = options.seed;
     let options = Options { look_at: Some(args.at), ..options };
     let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
-    let Some(mut sight) = outcome.sight else {
+    let Some(mut snapshot) = outcome.sight else {
         let text = format!(
             "the run ends at {} s, before the time given with --at",
             instant(outcome.virtual_ns)
@@ -54,15 +54,15 @@ pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
         return Err(Error::usage(text));
     };
     for host in &args.hosts {
-        known(host, sight.hosts.iter().map(|h| h.name.as_str()), "unknown host")?;
+        require_known(host, snapshot.hosts.iter().map(|h| h.name.as_str()), "unknown host")?;
     }
     if !args.hosts.is_empty() {
-        sight.hosts.retain(|h| args.hosts.contains(&h.name));
-        sight.links.retain(|(from, to, _)| args.hosts.iter().any(|h| h == from || h == to));
+        snapshot.hosts.retain(|h| args.hosts.contains(&h.name));
+        snapshot.links.retain(|(from, to, _)| args.hosts.iter().any(|h| h == from || h == to));
     }
     out(&match args.format {
-        Format::Json => report::state::json(&scenario.name, seed, &sight),
-        Format::Human => report::state::text(&scenario.name, seed, &sight),
+        Format::Json => report::state::json(&scenario.name, seed, &snapshot),
+        Format::Human => report::state::text(&scenario.name, seed, &snapshot),
     });
     Ok(exit::OK)
 }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn at_accepts_a_time_or_end() {
-        assert_eq!((moment("1.967"), moment("end")), (Ok(1_967_000_000), Ok(u64::MAX)));
-        assert!(moment("2").is_err());
+        assert_eq!((parse_at("1.967"), parse_at("end")), (Ok(1_967_000_000), Ok(u64::MAX)));
+        assert!(parse_at("2").is_err());
     }
 }

@@ -28,7 +28,7 @@ use crate::args::{CheckFlags, FindingsArgs, Format, Runner, seed, seeds, setting
 
 /// The protocol that the built-in clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Speaks {
+pub enum ProtocolArg {
     /// Redis SET and GET.
     Redis,
     /// Memcached set and get.
@@ -68,7 +68,7 @@ pub struct Args {
     pub hosts: u64,
     /// The protocol for the built-in clients [default: inferred from the program's name].
     #[arg(long, value_enum, conflicts_with = "client")]
-    pub speaks: Option<Speaks>,
+    pub speaks: Option<ProtocolArg>,
     /// The port that the program listens on [default: inferred from its name or its `--port`
     /// argument].
     #[arg(long)]
@@ -155,9 +155,9 @@ impl Args {
         storm.files = self.files.clone();
         storm.posix_journal = self.journal == Journal::Posix;
         storm.speaks = self.speaks.map(|speaks| match speaks {
-            Speaks::Redis => Protocol::Redis,
-            Speaks::Memcached => Protocol::Memcached,
-            Speaks::Http => Protocol::Http,
+            ProtocolArg::Redis => Protocol::Redis,
+            ProtocolArg::Memcached => Protocol::Memcached,
+            ProtocolArg::Http => Protocol::Http,
         });
         storm.port = self.port;
         storm.client = self.client.clone();
@@ -174,12 +174,12 @@ impl Args {
 
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
-    let asked = args.storm().save(session, args.save.as_deref())?;
+    let scenario_path = args.storm().save(session, args.save.as_deref())?;
     let page = args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));
     let page = page.transpose()?;
     let findings = Findings::new(session, &args.findings.files(), false)?;
     let changes = Changes::of_sets(args.sets.clone());
-    let mut config = args.runner.config(&asked);
+    let mut config = args.runner.config(&scenario_path);
     config.spec.changes = changes.clone();
     config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
     config.policy = args.findings.policy(&findings, args.runner.tolerance.into());
@@ -192,13 +192,16 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
     if args.format == Format::Json {
         return Ok(code);
     }
-    if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_story()) {
+    if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_timeline()) {
         out(&super::run::report(session, &result.spec.scenario, &changes, failed.seed)?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.program();
-        let typed = changes.typed();
-        out(&format!("  more       {program} sweep {} --seeds 0..1000{typed}\n", quoted(&asked)));
+        let change_flags = changes.shell_arguments();
+        out(&format!(
+            "  more       {program} sweep {} --seeds 0..1000{change_flags}\n",
+            quoted(&scenario_path)
+        ));
     }
     Ok(code)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use host::unit::Size;
 use kernel::error::Error;
-use kernel::files::{writable, write_atomically};
+use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::parallel::jobs;
 use kernel::session::Session;
@@ -22,7 +22,7 @@ use crate::args::machine::MachineArgs;
 use crate::args::{seeds, setting, size};
 
 /// The flags that change a study or its output, and therefore conflict with `--update-results`.
-const TYPED: [&str; 10] = [
+const OVERRIDE_FLAGS: [&str; 10] = [
     "sets", "seeds", "format", "scenario", "vary", "measures", "profile", "rtt", "fsync", "report",
 ];
 
@@ -60,7 +60,7 @@ pub struct Args {
     #[arg(long)]
     pub fresh: bool,
     /// Write the result to results/studies.
-    #[arg(long, alias = "bless", conflicts_with_all = TYPED)]
+    #[arg(long, alias = "bless", conflicts_with_all = OVERRIDE_FLAGS)]
     pub update_results: bool,
     /// The memory limit per worker process; a seed that exceeds it has no result.
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
@@ -70,7 +70,7 @@ pub struct Args {
     pub patience: Duration,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Form,
+    pub format: StudyFormat,
     /// Write a self-contained HTML report with the Pareto front, heat map and table.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
@@ -78,7 +78,7 @@ pub struct Args {
 
 /// The output format of a study.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum StudyFormat {
     /// Human-readable text.
     Human,
     /// One JSON object.
@@ -89,7 +89,7 @@ pub enum Form {
 
 /// Runs a study and prints its result.
 pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
-    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
+    args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = config(session, args)?;
     if args.update_results {
         return update_results(session, config);
@@ -97,7 +97,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     let runner = StudyRunner::new(session, config)?;
     let interrupt = Interrupt::listen()?;
     let path = runner.directory().join("results.jsonl");
-    interrupt.last_words(move || {
+    interrupt.set_fallback(move || {
         err(&format!(
             "interrupted; results so far are in {}; run the command again to resume\n",
             path.display()
@@ -106,7 +106,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     });
     let result = runner.run(&|| interrupt.is_stopped(), &mut progress(&runner))?;
     let Some(result) = result else {
-        if interrupt.came() {
+        if interrupt.claim_if_stopped() {
             err("interrupted; run the command again to resume\n");
         }
         return Ok(exit::INTERRUPTED);
@@ -121,9 +121,9 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
         report.layout().write(path)?;
     }
     out(&match args.format {
-        Form::Human => report.text(Paint::stdout()),
-        Form::Json => report.json(),
-        Form::Csv => report.csv(),
+        StudyFormat::Human => report.text(Paint::stdout()),
+        StudyFormat::Json => report.json(),
+        StudyFormat::Csv => report.csv(),
     });
     Ok(result.exit_code)
 }
@@ -135,7 +135,7 @@ fn update_results(session: &Session, config: StudyConfig) -> Result<i32, Error> 
     if update_study(session, config, &|| interrupt.is_stopped(), written)? {
         return Ok(exit::OK);
     }
-    interrupt.claim();
+    interrupt.claim_output();
     err("interrupted; run the command again to resume\n");
     Ok(exit::INTERRUPTED)
 }

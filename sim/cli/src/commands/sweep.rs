@@ -153,7 +153,7 @@ pub fn run(
 ) -> Result<Option<(SweepResult, i32)>, Error> {
     let open = sweep.open()?;
     let handle = open.handle();
-    interrupt.last_words({
+    interrupt.set_fallback({
         let handle = handle.clone();
         let reports = reports.clone();
         move || {
@@ -178,7 +178,7 @@ pub fn run(
             format!("{error}; {} of {} seeds are saved", result.tally.seeds, result.seeds.count());
         return Err(Error::new(error.code, text));
     }
-    if interrupt.came() {
+    if interrupt.claim_if_stopped() {
         locked(reports).add(&handle.finish(Some(exit::INTERRUPTED)));
         return Ok(None);
     }

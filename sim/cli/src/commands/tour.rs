@@ -39,7 +39,7 @@ impl Default for Tour {
 pub fn tour(session: &Session, args: &Tour) -> Result<i32, Error> {
     let tour = kernel::tour::Tour::load(session)?;
     let interrupt = Interrupt::listen()?;
-    interrupt.farewell(INTERRUPTED);
+    interrupt.set_fallback_message(INTERRUPTED);
     let started = Instant::now();
     let trace = if args.format == Format::Human { Trace::Short } else { Trace::Off };
     let mut progress = Progress::of("tour", tour.runs() as u64, "runs");
@@ -47,7 +47,7 @@ pub fn tour(session: &Session, args: &Tour) -> Result<i32, Error> {
     let result = tour.run(session, args.seed, trace, &|| interrupt.is_stopped(), &mut tick);
     progress.clear();
     let Some(result) = result? else {
-        if interrupt.claim() {
+        if interrupt.claim_output() {
             err(INTERRUPTED);
         }
         return Ok(exit::INTERRUPTED);

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use host::text::quoted;
 use kernel::error::Error;
-use kernel::files::writable;
+use kernel::files::check_writable;
 use kernel::outcome::exit;
 use kernel::parallel::jobs;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
 use report::terminal::{Paint, err, out};
 use tune::systems::{self, System};
-use tune::timeouts::{Trouble, TuneConfig, Tuner};
+use tune::timeouts::{Disruption, TuneConfig, Tuner};
 
 use crate::args::machine::{LoadArgs, MachineArgs, time_within};
 use crate::args::{Format, seeds, setting};
@@ -40,8 +40,8 @@ pub struct Args {
     pub now: Vec<(String, String)>,
     /// A fault that must not cause an election: `disk_stall 1s`, `pause 500ms 4/month`,
     /// `link_slow 2s adds=300ms`.
-    #[arg(long, value_name = "FAULT TIME", value_parser = Trouble::parse)]
-    pub survive: Vec<Trouble>,
+    #[arg(long, value_name = "FAULT TIME", value_parser = Disruption::parse)]
+    pub survive: Vec<Disruption>,
     /// How long to refine the result, 1s to 1h; the first round always completes.
     #[arg(long, value_name = "TIME", default_value = "55s", value_parser = time_within::<1_000, 3_600_000>)]
     pub time: Duration,
@@ -65,7 +65,7 @@ pub struct Args {
 
 /// Searches for heartbeat and election timeout settings, and prints the result.
 pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
-    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
+    args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = TuneConfig {
         machine: args.machine.spec(),
         load: args.load.into(),
@@ -79,16 +79,16 @@ pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
     };
     let tuner = Tuner::new(session, config)?;
     let interrupt = Interrupt::listen()?;
-    interrupt.farewell(INTERRUPTED);
+    interrupt.set_fallback_message(INTERRUPTED);
     let result = tuner.run(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.came();
+    let interrupted = interrupt.claim_if_stopped();
     if interrupted {
         err(INTERRUPTED);
     }
     let Some(result) = result else { return Ok(exit::INTERRUPTED) };
-    let typed: Vec<String> =
+    let command_line: Vec<String> =
         std::env::args_os().skip(1).map(|word| quoted(&word.to_string_lossy())).collect();
-    let layout = result.layout(&typed.join(" "));
+    let layout = result.layout(&command_line.join(" "));
     if let Some(path) = &args.report {
         layout.write(path)?;
     }

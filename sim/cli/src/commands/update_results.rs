@@ -23,7 +23,7 @@ pub struct Args {
 pub fn update_results(session: &Session, args: &Args) -> Result<i32, Error> {
     let config = Config { names: args.names.clone(), check: args.check };
     let interrupt = Interrupt::listen()?;
-    interrupt.last_words(|| std::process::exit(exit::INTERRUPTED));
+    interrupt.set_fallback(|| std::process::exit(exit::INTERRUPTED));
     let totals =
         results::update(session, &config, &interrupt, &mut |change| out(&format!("{change}\n")))?;
     let Some(Totals { pages, differing, failing }) = totals else { return Ok(exit::INTERRUPTED) };

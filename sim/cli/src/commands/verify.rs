@@ -30,14 +30,14 @@ pub struct Verify {
 
 /// Verifies every seed and prints a line for each.
 pub fn verify(session: &Session, args: &Verify) -> Result<i32, Error> {
-    let asked = &args.scenario;
-    let scenario = session.scenario(asked, &args.changes.sets)?;
+    let name_or_path = &args.scenario;
+    let scenario = session.scenario(name_or_path, &args.changes.sets)?;
     let program = session.registry.program();
     let verify_seed = |seed| {
-        let result = kernel::verify::verify(session, asked, &scenario, seed, &args.changes)?;
+        let result = kernel::verify::verify(session, name_or_path, &scenario, seed, &args.changes)?;
         out(&match args.format {
             Format::Json => report::verify::json(&result),
-            Format::Human => report::verify::text(&result, program, asked, &args.changes),
+            Format::Human => report::verify::text(&result, program, name_or_path, &args.changes),
         });
         Ok(result.exit_code())
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use host::{Class, Style};
 use kernel::event::OpEnd;
-use kernel::registry::{Word, workload};
+use kernel::registry::{Definition, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Duration, sleep, timeout};
@@ -28,7 +28,7 @@ host::settings! {
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the registry entry of the `shard_put` workload.
-pub fn word() -> Word<Arc<dyn Workload>> {
+pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     let about = "Clients write numbers to random keys and read them back at the end.";
     workload("shard_put", about, |params: Params| Ok(params))
 }

@@ -26,7 +26,7 @@ fn main() -> ExitCode {
     checks.retain(|check| CHECKS.contains(&check.word));
     let registry = Registry {
         nodes: vec![node("shard", about, node::PLANTS, &[], |_| Ok(()), run)],
-        workloads: vec![client::word()],
+        workloads: vec![client::registry_entry()],
         faults: faults::words(),
         checks,
         scenarios: vec![("shard_swarm", include_str!("../scenarios/shard_swarm.toml"))],

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use kernel::registry::{Builtin, Registry, node};
 
 /// The built-in checks that apply to any key-value store.
-const STOCK: [&str; 2] = ["acked_durable", "latency"];
+const CHECKS: [&str; 2] = ["acked_durable", "latency"];
 
 const SCENARIOS: &[Builtin] = &[
     ("partition_splits_pair", include_str!("../scenarios/partition_splits_pair.toml")),
@@ -28,8 +28,8 @@ const SCENARIOS: &[Builtin] = &[
 fn main() -> ExitCode {
     let about = "A key-value store with a primary, and a backup that takes over after a timeout.";
     let mut checks = checks::words();
-    checks.retain(|check| STOCK.contains(&check.word));
-    checks.push(one_primary::word());
+    checks.retain(|check| CHECKS.contains(&check.word));
+    checks.push(one_primary::registry_entry());
     let registry = Registry {
         nodes: vec![node(
             "primary_backup",
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
             node::Config::validate,
             node::run,
         )],
-        workloads: vec![pair_put::word()],
+        workloads: vec![pair_put::registry_entry()],
         faults: faults::words(),
         checks,
         scenarios: SCENARIOS.to_vec(),

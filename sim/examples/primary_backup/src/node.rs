@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use host::settings::Word;
 use host::{
-    Addr, Chunks, Class, Conn, Event, Facts, File, Host, Listener, Members, Mono, OpenMode,
+    Addr, Chunks, Class, Conn, DigestWriter, Event, File, Host, Listener, Members, Mono, OpenMode,
     Receiver, Role, Sender, Style, Weight,
 };
 use tokio::sync::Mutex;
@@ -49,21 +49,21 @@ impl Config {
 
 /// Message types and response codes. A message is a list of `u64`s that starts with one of these,
 /// except for the response to `REPLICATE`.
-pub mod verb {
+pub mod opcode {
     /// `[REPLICATE, view, first index, (view, key, value)..]` -> `[view, log length]`.
-    pub const SHIP: u64 = 1;
+    pub const REPLICATE: u64 = 1;
     /// `[PUT, key, value]` -> `[OK, version]`, `[UNKNOWN]` or `[UNAVAILABLE]`.
     pub const PUT: u64 = 2;
     /// `[GET, key]` -> `[OK, version, value]`, `[NOT_FOUND]` or `[UNAVAILABLE]`.
     pub const GET: u64 = 3;
     /// The request succeeded.
-    pub const DONE: u64 = 4;
+    pub const OK: u64 = 4;
     /// The put may or may not take effect.
     pub const UNKNOWN: u64 = 5;
     /// This node cannot serve the request now. The client should try the other node.
-    pub const ELSEWHERE: u64 = 6;
+    pub const UNAVAILABLE: u64 = 6;
     /// The key does not exist.
-    pub const MISSING: u64 = 7;
+    pub const NOT_FOUND: u64 = 7;
 }
 
 /// The events that a node emits for checks, fault triggers and the timeline.
@@ -100,7 +100,7 @@ impl Event for PairEvent {
             PairEvent::Acked { view, index } => format!("acknowledges entry {index}, view {view}"),
         }
     }
-    fn facts(&self, facts: &mut Facts<'_>) {
+    fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
             PairEvent::Primary { view } | PairEvent::Backup { view } => facts.num(*view),
             PairEvent::Acked { view, index } => facts.num(*view).num(*index),
@@ -125,9 +125,9 @@ const LOG: Class = Class("log");
 const PEER: Class = Class("ship");
 const CLIENT: Class = Class("client");
 /// The size of a log record: view, key, value, and a checksum that detects torn writes.
-const RECORD: u64 = 32;
+const RECORD_SIZE: u64 = 32;
 /// The reserved key of the entry that a new primary appends at the start of its view.
-const BEGINS: u64 = u64::MAX;
+const VIEW_START_KEY: u64 = u64::MAX;
 
 /// A log entry: `[view, key, value]`.
 type Entry = [u64; 3];
@@ -138,12 +138,12 @@ struct State {
     log: Vec<Entry>,
     /// The highest view that this node has seen.
     view: u64,
-    primary: bool,
+    is_primary: bool,
     /// When this node last received a message from the primary.
-    heard: Mono,
-    link: Option<(Sender, Receiver)>,
+    last_contact: Mono,
+    peer_conn: Option<(Sender, Receiver)>,
     /// The number of entries that the backup has fsynced, or `None` while it is unreachable.
-    shipped: Option<u64>,
+    replicated: Option<u64>,
 }
 
 struct Node {
@@ -168,17 +168,25 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     };
     let (file, log) = recover(&host).await?;
     let view = log.last().map_or(0, |e| e[0]);
-    let heard = host.clock().now();
-    let state = State { file, log, view, primary: false, heard, link: None, shipped: None };
+    let last_contact = host.clock().now();
+    let state = State {
+        file,
+        log,
+        view,
+        is_primary: false,
+        last_contact,
+        peer_conn: None,
+        replicated: None,
+    };
     let peers = host.net().listen(&me.peer_addr).await?;
     let clients = host.net().listen(&me.client_addr).await?;
     let me = me.id;
     let peer = peer.peer_addr.clone();
-    let beat = config.heartbeat;
+    let heartbeat = config.heartbeat;
     let node = Arc::new(Node { host: host.clone(), config, me, peer, state: Mutex::new(state) });
     host.thread("pair").spawn("from_peer", accept(node.clone(), peers));
     host.thread("pair").spawn("from_clients", accept(node.clone(), clients));
-    while host.clock().within(beat, host.stopping()).await.is_none() {
+    while host.clock().within(heartbeat, host.stopping()).await.is_none() {
         node.tick().await?;
     }
     Ok(())
@@ -188,11 +196,11 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
 async fn recover(host: &Host) -> io::Result<(File, Vec<Entry>)> {
     let file = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
-    let numbers = numbers(&file.read_at(0, file.len().await?).await?);
-    let whole =
-        numbers.chunks_exact(4).map_while(|r| (r[3] == sum(r)).then_some([r[0], r[1], r[2]]));
-    let log: Vec<Entry> = whole.collect();
-    file.truncate(log.len() as u64 * RECORD).await?;
+    let numbers = decode(&file.read_at(0, file.len().await?).await?);
+    let valid =
+        numbers.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some([r[0], r[1], r[2]]));
+    let log: Vec<Entry> = valid.collect();
+    file.truncate(log.len() as u64 * RECORD_SIZE).await?;
     file.sync(LOG).await?;
     Ok((file, log))
 }
@@ -216,15 +224,15 @@ impl Node {
     async fn serve(&self, conn: Conn) -> io::Result<()> {
         let (mut tx, mut rx) = conn.split();
         while let Some(message) = rx.recv().await? {
-            let answer = match &numbers(&message)[..] {
-                [verb::SHIP, view, first, entries @ ..] => {
-                    self.follow(*view, *first, entries).await?
+            let response = match &decode(&message)[..] {
+                [opcode::REPLICATE, view, first, entries @ ..] => {
+                    self.handle_replicate(*view, *first, entries).await?
                 }
-                [verb::PUT, key, value] => self.put(*key, *value).await?,
-                [verb::GET, key] => self.get(*key).await,
+                [opcode::PUT, key, value] => self.put(*key, *value).await?,
+                [opcode::GET, key] => self.get(*key).await,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };
-            tx.send(CLIENT, frame(&answer)).await?;
+            tx.send(CLIENT, encode(&response)).await?;
         }
         Ok(())
     }
@@ -233,29 +241,31 @@ impl Node {
     async fn put(&self, key: u64, value: u64) -> io::Result<Vec<u64>> {
         let mut state = self.state.lock().await;
         let alone = self.config.alone.0 == "yes";
-        if !state.primary || (state.shipped.is_none() && !alone) {
-            return Ok(vec![verb::ELSEWHERE]);
+        if !state.is_primary || (state.replicated.is_none() && !alone) {
+            return Ok(vec![opcode::UNAVAILABLE]);
         }
         let view = state.view;
         self.append(&mut state, &[[view, key, value]]).await?;
         let index = state.log.len() as u64;
-        if state.shipped.is_some() {
-            self.ship(&mut state).await;
+        if state.replicated.is_some() {
+            self.replicate(&mut state).await;
         }
-        if state.primary && (state.shipped == Some(index) || (state.shipped.is_none() && alone)) {
+        if state.is_primary
+            && (state.replicated == Some(index) || (state.replicated.is_none() && alone))
+        {
             self.host.emit(PairEvent::Acked { view, index });
-            return Ok(vec![verb::DONE, index]);
+            return Ok(vec![opcode::OK, index]);
         }
-        Ok(vec![verb::UNKNOWN])
+        Ok(vec![opcode::UNKNOWN])
     }
 
     async fn get(&self, key: u64) -> Vec<u64> {
         let state = self.state.lock().await;
         let newest = state.log.iter().rposition(|e| e[1] == key);
         match newest {
-            _ if !state.primary => vec![verb::ELSEWHERE],
-            Some(at) => vec![verb::DONE, at as u64 + 1, state.log[at][2]],
-            None => vec![verb::MISSING],
+            _ if !state.is_primary => vec![opcode::UNAVAILABLE],
+            Some(position) => vec![opcode::OK, position as u64 + 1, state.log[position][2]],
+            None => vec![opcode::NOT_FOUND],
         }
     }
 
@@ -263,91 +273,96 @@ impl Node {
     /// primary replicates its log.
     async fn tick(&self) -> io::Result<()> {
         let mut state = self.state.lock().await;
-        let silent = self.host.clock().now().since(state.heard);
-        if !state.primary && silent > self.config.takeover * self.me as u32 {
+        let since_contact = self.host.clock().now().since(state.last_contact);
+        if !state.is_primary && since_contact > self.config.takeover * self.me as u32 {
             // n1 leads the odd views, n2 the even ones.
             state.view += if (state.view + 1) % 2 == self.me % 2 { 1 } else { 2 };
-            (state.primary, state.link, state.shipped) = (true, None, None);
+            (state.is_primary, state.peer_conn, state.replicated) = (true, None, None);
             let view = state.view;
-            self.append(&mut state, &[[view, BEGINS, 0]]).await?;
+            self.append(&mut state, &[[view, VIEW_START_KEY, 0]]).await?;
             self.host.emit(PairEvent::Primary { view });
         }
-        if state.primary {
-            self.ship(&mut state).await;
+        if state.is_primary {
+            self.replicate(&mut state).await;
         }
         Ok(())
     }
 
     /// Sends the backup its missing entries, until it is up to date or stops responding.
-    async fn ship(&self, state: &mut State) {
+    async fn replicate(&self, state: &mut State) {
         loop {
-            let first = state.shipped.unwrap_or(0);
-            let mut message = vec![verb::SHIP, state.view, first + 1];
+            let first = state.replicated.unwrap_or(0);
+            let mut message = vec![opcode::REPLICATE, state.view, first + 1];
             message.extend(state.log[first as usize..].as_flattened());
-            let patience = self.config.takeover / 2;
-            match self.host.clock().within(patience, self.ask(state, &message)).await {
+            let timeout = self.config.takeover / 2;
+            match self.host.clock().within(timeout, self.call_backup(state, &message)).await {
                 Some(Ok((view, _))) if view > state.view => return self.step_down(state, view),
-                Some(Ok((_, has))) => state.shipped = Some(has),
+                Some(Ok((_, backup_len))) => state.replicated = Some(backup_len),
                 _ => {
-                    (state.link, state.shipped) = (None, None);
+                    (state.peer_conn, state.replicated) = (None, None);
                     return;
                 }
             }
-            if state.shipped == Some(state.log.len() as u64) {
+            if state.replicated == Some(state.log.len() as u64) {
                 return;
             }
         }
     }
 
-    async fn ask(&self, state: &mut State, message: &[u64]) -> io::Result<(u64, u64)> {
-        let (mut tx, mut rx) = match state.link.take() {
-            Some(link) => link,
+    async fn call_backup(&self, state: &mut State, message: &[u64]) -> io::Result<(u64, u64)> {
+        let (mut tx, mut rx) = match state.peer_conn.take() {
+            Some(conn) => conn,
             None => {
-                let within = self.config.takeover / 2;
-                self.host.net().dial(&self.peer, within, Style::Stream).await?.split()
+                let timeout = self.config.takeover / 2;
+                self.host.net().dial(&self.peer, timeout, Style::Stream).await?.split()
             }
         };
-        tx.send(PEER, frame(message)).await?;
-        let answer = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        state.link = Some((tx, rx));
-        match numbers(&answer)[..] {
-            [view, has] if has <= state.log.len() as u64 => Ok((view, has)),
+        tx.send(PEER, encode(message)).await?;
+        let response = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        state.peer_conn = Some((tx, rx));
+        match decode(&response)[..] {
+            [view, backup_len] if backup_len <= state.log.len() as u64 => Ok((view, backup_len)),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 
     fn step_down(&self, state: &mut State, view: u64) {
-        if state.primary || view > state.view {
+        if state.is_primary || view > state.view {
             self.host.emit(PairEvent::Backup { view });
         }
-        (state.primary, state.view, state.heard) = (false, view, self.host.clock().now());
+        (state.is_primary, state.view, state.last_contact) = (false, view, self.host.clock().now());
     }
 
     /// Handles a `REPLICATE` message on the backup. If the local log ends in a different view, the
     /// primary's log replaces all of it.
-    async fn follow(&self, view: u64, first: u64, words: &[u64]) -> io::Result<Vec<u64>> {
+    async fn handle_replicate(
+        &self,
+        view: u64,
+        first: u64,
+        payload: &[u64],
+    ) -> io::Result<Vec<u64>> {
         let mut state = self.state.lock().await;
         if view < state.view {
             return Ok(vec![state.view, 0]);
         }
         self.step_down(&mut state, view);
-        let (entries, _) = words.as_chunks::<3>();
-        let has = state.log.len() as u64;
-        let same = state.log.last().is_some_and(|e| e[0] == view);
+        let (entries, _) = payload.as_chunks::<3>();
+        let log_len = state.log.len() as u64;
+        let same_view = state.log.last().is_some_and(|e| e[0] == view);
         match first.checked_sub(1) {
-            Some(0) if !same => self.replace(&mut state, entries).await?,
-            Some(before) if same && before <= has => {
-                let known = ((has - before) as usize).min(entries.len());
-                self.append(&mut state, &entries[known..]).await?;
+            Some(0) if !same_view => self.replace_log(&mut state, entries).await?,
+            Some(prev_index) if same_view && prev_index <= log_len => {
+                let duplicates = ((log_len - prev_index) as usize).min(entries.len());
+                self.append(&mut state, &entries[duplicates..]).await?;
             }
-            _ => return Ok(vec![view, if same { has } else { 0 }]),
+            _ => return Ok(vec![view, if same_view { log_len } else { 0 }]),
         }
         Ok(vec![view, state.log.len() as u64])
     }
 
     async fn append(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
         if !entries.is_empty() {
-            state.file.append(LOG, records(entries)).await?;
+            state.file.append(LOG, encode_records(entries)).await?;
             state.file.sync(LOG).await?;
             state.log.extend(entries);
         }
@@ -355,10 +370,10 @@ impl Node {
     }
 
     /// Atomically replaces the log with `entries`.
-    async fn replace(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
+    async fn replace_log(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open("log.new", OpenMode::Fresh).await?;
-        file.append(LOG, records(entries)).await?;
+        file.append(LOG, encode_records(entries)).await?;
         file.sync(LOG).await?;
         disk.rename("log.new", "log").await?;
         disk.sync_dir().await?;
@@ -367,22 +382,22 @@ impl Node {
     }
 }
 
-fn sum(record: &[u64]) -> u64 {
+fn checksum(record: &[u64]) -> u64 {
     record[..3].iter().fold(0x5bd1_e995, |sum, n| (sum ^ n).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-fn records(entries: &[Entry]) -> Chunks {
-    let words: Vec<u64> = entries.iter().flat_map(|e| [e[0], e[1], e[2], sum(e)]).collect();
-    frame(&words)
+fn encode_records(entries: &[Entry]) -> Chunks {
+    let fields: Vec<u64> = entries.iter().flat_map(|e| [e[0], e[1], e[2], checksum(e)]).collect();
+    encode(&fields)
 }
 
 /// Encodes integers as little-endian bytes.
-pub fn frame(words: &[u64]) -> Chunks {
-    words.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<u8>>().into()
+pub fn encode(numbers: &[u64]) -> Chunks {
+    numbers.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<u8>>().into()
 }
 
 /// Decodes little-endian integers, ignoring any trailing bytes.
-pub fn numbers(bytes: &Chunks) -> Vec<u64> {
+pub fn decode(bytes: &Chunks) -> Vec<u64> {
     let flat = bytes.to_bytes();
     let (words, _) = flat.as_chunks::<8>();
     words.iter().map(|w| u64::from_le_bytes(*w)).collect()
@@ -394,15 +409,15 @@ mod tests {
 
     #[test]
     fn torn_record_fails_its_checksum() {
-        let whole = numbers(&records(&[[1, BEGINS, 0], [1, 7, 9]]));
-        let adds_up = |words: &[u64]| {
-            words.chunks_exact(4).map_while(|r| (r[3] == sum(r)).then_some(())).count()
+        let whole = decode(&encode_records(&[[1, VIEW_START_KEY, 0], [1, 7, 9]]));
+        let count_valid = |words: &[u64]| {
+            words.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some(())).count()
         };
-        assert_eq!(adds_up(&whole), 2);
-        assert_eq!(adds_up(&whole[..7]), 1, "the last record is truncated");
+        assert_eq!(count_valid(&whole), 2);
+        assert_eq!(count_valid(&whole[..7]), 1, "the last record is truncated");
         let mut zeroes = whole.clone();
         zeroes[4..].fill(0);
-        assert_eq!(adds_up(&zeroes), 1, "the last record was never written");
+        assert_eq!(count_valid(&zeroes), 1, "the last record was never written");
     }
 
     #[test]

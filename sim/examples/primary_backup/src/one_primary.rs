@@ -5,13 +5,13 @@
 //! Not checked: reads from a stale primary.
 
 use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::{CheckWord, Claim};
+use kernel::registry::{CheckDefinition, Claim};
 
 use crate::node::PairEvent;
 
 /// Returns the registry entry of the `one_primary` check.
-pub fn word() -> CheckWord {
-    CheckWord {
+pub fn registry_entry() -> CheckDefinition {
+    CheckDefinition {
         word: "one_primary",
         about: "once a put is acknowledged in a view, no put is acknowledged in an earlier view",
         claim: Claim::Always,
@@ -31,17 +31,17 @@ struct OnePrimary {
 
 impl Check for OnePrimary {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        let Some(PairEvent::Acked { view: now, index }) = fact.get() else { return Ok(()) };
-        if *now < self.view {
+        let Some(PairEvent::Acked { view: acked_view, index }) = fact.get() else { return Ok(()) };
+        if *acked_view < self.view {
             let old = view.name(fact.host);
             let new = view.name(self.host);
             let text = format!(
-                "{old} acknowledged {index} in view {now}; {new} has acknowledged in view {} already",
+                "{old} acknowledged {index} in view {acked_view}; {new} has acknowledged in view {} already",
                 self.view
             );
             return Err(Finding { hosts: vec![fact.host, self.host], text });
         }
-        (self.view, self.host) = (*now, fact.host);
+        (self.view, self.host) = (*acked_view, fact.host);
         Ok(())
     }
 }

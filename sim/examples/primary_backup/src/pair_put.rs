@@ -13,10 +13,10 @@ use std::time::Duration;
 use host::unit::{Span, nanos};
 use host::{Class, Mono, Receiver, Sender, Style};
 use kernel::event::OpEnd;
-use kernel::registry::{Word, workload};
+use kernel::registry::{Definition, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::node::{frame, numbers, verb};
+use crate::node::{decode, encode, opcode};
 
 host::settings! {
     /// The parameters of `pair_put`.
@@ -35,7 +35,7 @@ host::settings! {
 }
 
 /// Returns the registry entry of the `pair_put` workload.
-pub fn word() -> Word<Arc<dyn Workload>> {
+pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     let about = "Clients write numbers to a few keys and read them back after a final power loss.";
     workload("pair_put", about, |params: Params| Ok(PairPut { params }))
 }
@@ -56,19 +56,24 @@ impl Workload for PairPut {
 impl Load for PairPut {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let mut asker = Asker::new(&client);
+            let mut connections = Connections::new(&client);
             let ops = (client.index..self.params.count).step_by(self.params.clients as usize);
             for op in ops.filter(|op| !client.skips(*op)) {
                 let mut rng = client.host.rng("load", op);
                 let key = rng.below(self.params.keys);
                 let value = client.number << 32 | op;
-                asker.target = rng.below(client.members.all.len() as u64) as usize;
+                connections.target = rng.below(client.members.all.len() as u64) as usize;
                 client.invoked(op, "put", &format!("k{key}"), value);
-                let until = client.host.clock().now() + self.params.within;
-                let (end, version) = match asker.ask(&[verb::PUT, key, value], until).await {
-                    Answer::Said(words) if words[..1] == [verb::DONE] => (OpEnd::Ok, words[1]),
-                    Answer::Said(_) | Answer::Lost => (OpEnd::Unknown, 0),
-                    Answer::Unheard => (OpEnd::Fail, 0),
+                let deadline = client.host.clock().now() + self.params.within;
+                let (end, version) = match connections
+                    .request(&[opcode::PUT, key, value], deadline)
+                    .await
+                {
+                    RequestOutcome::Response(response) if response[..1] == [opcode::OK] => {
+                        (OpEnd::Ok, response[1])
+                    }
+                    RequestOutcome::Response(_) | RequestOutcome::NoResponse => (OpEnd::Unknown, 0),
+                    RequestOutcome::NotAccepted => (OpEnd::Fail, 0),
                 };
                 client.returned(op, end, version, value);
                 let Span { min, max } = self.params.think;
@@ -80,17 +85,20 @@ impl Load for PairPut {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let mut asker = Asker::new(&client);
+            let mut connections = Connections::new(&client);
             for key in (client.index..self.params.keys).step_by(self.params.clients as usize) {
-                let until = client.host.clock().now() + self.params.within * 3;
+                let deadline = client.host.clock().now() + self.params.within * 3;
                 let name = format!("k{key}");
                 loop {
-                    match asker.ask(&[verb::GET, key], until).await {
-                        Answer::Said(words) => {
-                            let found = (words[0] == verb::DONE).then(|| (words[1], words[2]));
+                    match connections.request(&[opcode::GET, key], deadline).await {
+                        RequestOutcome::Response(response) => {
+                            let found =
+                                (response[0] == opcode::OK).then(|| (response[1], response[2]));
                             client.read_back(&name, found);
                         }
-                        Answer::Lost if client.host.clock().now() < until => continue,
+                        RequestOutcome::NoResponse if client.host.clock().now() < deadline => {
+                            continue;
+                        }
                         _ => client.read_back_failed(&name),
                     }
                     break;
@@ -101,64 +109,65 @@ impl Load for PairPut {
 }
 
 /// The outcome of a request.
-enum Answer {
+enum RequestOutcome {
     /// The primary responded.
-    Said(Vec<u64>),
+    Response(Vec<u64>),
     /// The request was sent, but no response arrived. It may have taken effect.
-    Lost,
+    NoResponse,
     /// No node accepted the request before the deadline, so it had no effect.
-    Unheard,
+    NotAccepted,
 }
 
 /// A client's connections to the nodes, and the node that it tries next.
-struct Asker {
+struct Connections {
     target: usize,
-    links: Vec<Option<(Sender, Receiver)>>,
+    by_node: Vec<Option<(Sender, Receiver)>>,
     client: Client,
 }
 
-impl Asker {
-    fn new(client: &Client) -> Asker {
-        let links = client.members.all.iter().map(|_| None).collect();
-        Asker { target: 0, links, client: client.clone() }
+impl Connections {
+    fn new(client: &Client) -> Connections {
+        let by_node = client.members.all.iter().map(|_| None).collect();
+        Connections { target: 0, by_node, client: client.clone() }
     }
 
-    async fn ask(&mut self, message: &[u64], until: Mono) -> Answer {
+    async fn request(&mut self, message: &[u64], deadline: Mono) -> RequestOutcome {
         let clock = self.client.host.clock();
-        while clock.now() < until {
-            let left = until.since(clock.now());
-            if self.links[self.target].is_none() {
+        while clock.now() < deadline {
+            let remaining = deadline.since(clock.now());
+            if self.by_node[self.target].is_none() {
                 let addr = &self.client.members.all[self.target].client_addr;
-                let dial = left.min(Duration::from_millis(100));
-                let dialled = self.client.host.net().dial(addr, dial, Style::Stream).await;
-                self.links[self.target] = dialled.ok().map(|conn| conn.split());
+                let connect_timeout = remaining.min(Duration::from_millis(100));
+                let connected =
+                    self.client.host.net().dial(addr, connect_timeout, Style::Stream).await;
+                self.by_node[self.target] = connected.ok().map(|conn| conn.split());
             }
-            if let Some((mut tx, mut rx)) = self.links[self.target].take() {
+            if let Some((mut tx, mut rx)) = self.by_node[self.target].take() {
                 let exchange = async {
-                    tx.send(Class("client"), frame(message)).await.ok()?;
-                    Some(numbers(&rx.recv().await.ok()??))
+                    tx.send(Class("client"), encode(message)).await.ok()?;
+                    Some(decode(&rx.recv().await.ok()??))
                 };
-                match clock.within(left, exchange).await.flatten() {
-                    Some(words) => {
-                        self.links[self.target] = Some((tx, rx));
-                        if !words.is_empty() && words[..] != [verb::ELSEWHERE] {
-                            return Answer::Said(words);
+                match clock.within(remaining, exchange).await.flatten() {
+                    Some(response) => {
+                        self.by_node[self.target] = Some((tx, rx));
+                        if !response.is_empty() && response[..] != [opcode::UNAVAILABLE] {
+                            return RequestOutcome::Response(response);
                         }
                     }
                     None => {
-                        self.turn();
-                        return Answer::Lost;
+                        self.switch_node();
+                        return RequestOutcome::NoResponse;
                     }
                 }
             }
-            self.turn();
+            self.switch_node();
             clock.sleep(Duration::from_millis(10)).await;
         }
-        Answer::Unheard
+        RequestOutcome::NotAccepted
     }
 
     /// Makes the other node the target of the next attempt.
-    fn turn(&mut self) {
+    fn switch_node(&mut self) {
         self.target = (self.target + 1) % self.client.members.all.len();
     }
 }

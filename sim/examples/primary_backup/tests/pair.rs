@@ -44,9 +44,9 @@ fn scratch(name: &str) -> PathBuf {
     dir
 }
 
-fn pair(folder: &Path, line: &str) -> Output {
+fn run_example(dir: &Path, line: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_primary-backup"));
-    command.args(line.split_whitespace()).current_dir(folder);
+    command.args(line.split_whitespace()).current_dir(dir);
     command.env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
     command.output().expect("the program was built with the tests")
 }
@@ -56,7 +56,7 @@ fn stdout(output: &Output) -> String {
 }
 
 fn json(line: &str) -> Value {
-    let output = pair(&root(), &format!("{line} --format json"));
+    let output = run_example(&root(), &format!("{line} --format json"));
     let text = stdout(&output);
     serde_json::from_str(text.trim()).unwrap_or_else(|e| panic!("{line}: {e}: {output:?}"))
 }
@@ -72,27 +72,28 @@ fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     // The manual describes a single partition. With the fix, the same partition must occur, and
     // puts must still succeed.
     let seed = seeds::find("split_brain", 0..1000, |seed| {
-        let ill = run(seed, "");
-        if ill["verdict"] != "fail" || fired(&ill) != [serde_json::json!(["network_partition", 1])]
+        let failing = run(seed, "");
+        if failing["verdict"] != "fail"
+            || fired(&failing) != [serde_json::json!(["network_partition", 1])]
         {
             return false;
         }
-        let whole = run(seed, "--set alone=no");
-        assert_eq!(whole["verdict"], "pass", "{whole}");
-        acks(&whole) > 300.0 && fired(&whole) == fired(&ill)
+        let fixed = run(seed, "--set alone=no");
+        assert_eq!(fixed["verdict"], "pass", "{fixed}");
+        acks(&fixed) > 300.0 && fired(&fixed) == fired(&failing)
     });
-    let ill = run(seed, "");
-    assert_eq!(ill["class"], "safety", "{ill}");
-    assert_eq!(ill["violations"][0]["check"], "one_primary", "{ill}");
+    let failing = run(seed, "");
+    assert_eq!(failing["class"], "safety", "{failing}");
+    assert_eq!(failing["violations"][0]["check"], "one_primary", "{failing}");
     seeds::check_quotes("run pair_swarm --seed {}", seed);
 }
 
 #[test]
 fn sweep_fails_without_the_fix_and_passes_with_it() {
     let sweep = |set: &str| {
-        let folder = scratch(if set.is_empty() { "swarm-yes" } else { "swarm-no" });
-        let line = format!("sweep pair_swarm --seeds 0..60 --out {} {set}", folder.display());
-        pair(&root(), &line).status.code()
+        let dir = scratch(if set.is_empty() { "swarm-yes" } else { "swarm-no" });
+        let line = format!("sweep pair_swarm --seeds 0..60 --out {} {set}", dir.display());
+        run_example(&root(), &line).status.code()
     };
     assert_eq!(sweep(""), Some(1));
     assert_eq!(sweep("--set alone=no"), Some(0));
@@ -100,7 +101,7 @@ fn sweep_fails_without_the_fix_and_passes_with_it() {
 
 #[test]
 fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
-    let tour = pair(&root(), "");
+    let tour = run_example(&root(), "");
     assert_eq!(tour.status.code(), Some(0), "{tour:?}");
     let text = stdout(&tour);
     for row in ["storm  partition_splits_pair  SHOWN", "cure   partition_halts_pair   SHOWN"] {
@@ -114,23 +115,27 @@ fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
             true => format!(" --out {}", scratch(&format!("tour-{i}")).display()),
             false => String::new(),
         };
-        assert_eq!(pair(&root(), &format!("{command}{out}")).status.code(), Some(0), "{command}");
+        assert_eq!(
+            run_example(&root(), &format!("{command}{out}")).status.code(),
+            Some(0),
+            "{command}"
+        );
     }
 }
 
 #[test]
 fn runs_are_deterministic() {
-    let cured = format!("pair_swarm --seed {} --set alone=no", seeds::get("split_brain"));
-    for line in ["pair_swarm --seeds 0..3", &cured, "partition_splits_pair"] {
-        let output = pair(&root(), &format!("verify {line}"));
+    let fixed = format!("pair_swarm --seed {} --set alone=no", seeds::get("split_brain"));
+    for line in ["pair_swarm --seeds 0..3", &fixed, "partition_splits_pair"] {
+        let output = run_example(&root(), &format!("verify {line}"));
         assert_eq!(output.status.code(), Some(0), "{line}: {output:?}");
     }
 }
 
 #[test]
 fn scenarios_are_found_from_any_directory() {
-    for folder in [home(), &root(), Path::new(env!("CARGO_TARGET_TMPDIR"))] {
-        let output = pair(folder, "list --format json");
+    for dir in [home(), &root(), Path::new(env!("CARGO_TARGET_TMPDIR"))] {
+        let output = run_example(dir, "list --format json");
         let list: Value = serde_json::from_str(&stdout(&output)).unwrap();
         let names: Vec<&str> = list["scenarios"]
             .as_array()
@@ -139,11 +144,11 @@ fn scenarios_are_found_from_any_directory() {
             .filter_map(|s| s["name"].as_str())
             .collect();
         let expected = ["pair_swarm", "partition_halts_pair", "partition_splits_pair"];
-        assert_eq!(sorted(&names), expected, "{}", folder.display());
-        let run = pair(folder, "run partition_halts_pair --seed 7 --trace off");
-        assert_eq!(run.status.code(), Some(0), "{}: {run:?}", folder.display());
+        assert_eq!(sorted(&names), expected, "{}", dir.display());
+        let run = run_example(dir, "run partition_halts_pair --seed 7 --trace off");
+        assert_eq!(run.status.code(), Some(0), "{}: {run:?}", dir.display());
     }
-    let unknown = pair(&root(), "run leader_crash");
+    let unknown = run_example(&root(), "run leader_crash");
     assert_eq!(
         unknown.status.code(),
         Some(64),
@@ -168,16 +173,16 @@ fn transcripts_in_the_manual_are_golden() {
     let transcripts = pages::transcripts(&root(), PROGRAM);
     assert_eq!(transcripts.len(), 2, "transcripts of this program");
     for transcript in transcripts {
-        transcript.check(&stdout(&pair(&root(), &transcript.arguments)));
+        transcript.check(&stdout(&run_example(&root(), &transcript.arguments)));
     }
 }
 
 #[test]
 fn manual_excerpts_match_the_sources() {
-    let page = fs::read_to_string(root().join("sim/docs/your-node.md")).unwrap();
+    let manual = fs::read_to_string(root().join("sim/docs/your-node.md")).unwrap();
     let sources = ["main.rs", "one_primary.rs"].map(|name| home().join("src").join(name));
     let sources: String = sources.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
-    for block in pages::blocks(&page, "rust") {
+    for block in pages::blocks(&manual, "rust") {
         assert!(
             sources.contains(block),
             "this excerpt in the manual no longer matches the source:\n{block}"

@@ -4,37 +4,37 @@
 
 use std::sync::Arc;
 
-use super::{Bench, Outcome, PATIENCE, Said, ask, ensure};
+use super::{Bench, ErrorContext, Outcome, TIMEOUT, ensure, spawn_on};
 
 const MB: u64 = 1_000_000;
 
-pub(super) async fn claims_count_and_go(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn reservations_are_counted_and_released(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let memory = bench.host("n1").memory();
     let before = memory.used();
-    let mut claim = memory.claim("table", MB).said("claim")?;
-    let held = memory.used() - before;
-    ensure!(held == MB, "a reservation of {MB} bytes is counted as {held}");
-    claim.set(3 * MB).said("set")?;
-    let held = memory.used() - before;
+    let mut reservation = memory.claim("table", MB).context("claim")?;
+    let used = memory.used() - before;
+    ensure!(used == MB, "a reservation of {MB} bytes is counted as {used}");
+    reservation.set(3 * MB).context("set")?;
+    let used = memory.used() - before;
     ensure!(
-        held == 3 * MB && claim.bytes() == 3 * MB,
-        "a reservation that grew to 3 MB is counted as {held}"
+        used == 3 * MB && reservation.bytes() == 3 * MB,
+        "a reservation that grew to 3 MB is counted as {used}"
     );
-    claim.set(2 * MB).said("set")?;
-    let other = memory.claim("buffer", 10).said("claim")?;
+    reservation.set(2 * MB).context("set")?;
+    let other = memory.claim("buffer", 10).context("claim")?;
     ensure!(
-        clock.within(PATIENCE, memory.collect()).await.is_some(),
+        clock.within(TIMEOUT, memory.collect()).await.is_some(),
         "garbage collection timed out"
     );
-    let held = memory.used() - before;
+    let used = memory.used() - before;
     ensure!(
-        held == 2 * MB + 10,
-        "reservations of 2 MB (after shrinking) and 10 bytes are counted as {held}"
+        used == 2 * MB + 10,
+        "reservations of 2 MB (after shrinking) and 10 bytes are counted as {used}"
     );
-    drop((claim, other));
+    drop((reservation, other));
     ensure!(
-        clock.within(PATIENCE, memory.collect()).await.is_some(),
+        clock.within(TIMEOUT, memory.collect()).await.is_some(),
         "garbage collection timed out"
     );
     let after = memory.used();
@@ -45,46 +45,46 @@ pub(super) async fn claims_count_and_go(bench: Arc<dyn Bench>) -> Outcome {
     Ok(())
 }
 
-pub(super) async fn a_collection_leaves_what_is_claimed(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn collection_preserves_reservations(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let memory = bench.host("n1").memory();
     let before = memory.used();
-    let kept = memory.claim("table", 5 * MB).said("claim")?;
+    let kept = memory.claim("table", 5 * MB).context("claim")?;
     for n in 1..20 {
-        memory.allocate("request", n * MB / 10).said("allocate")?;
-        let brief = memory.claim("reply", n).said("claim")?;
-        let low = memory.used() - before;
+        memory.allocate("request", n * MB / 10).context("allocate")?;
+        let short_lived = memory.claim("reply", n).context("claim")?;
+        let used_before_gc = memory.used() - before;
         ensure!(
-            low >= 5 * MB + n,
-            "only {low} bytes are used, although 5 MB and {n} bytes are reserved"
+            used_before_gc >= 5 * MB + n,
+            "only {used_before_gc} bytes are used, although 5 MB and {n} bytes are reserved"
         );
-        drop(brief);
+        drop(short_lived);
     }
     for _ in 0..2 {
-        let collected = clock.within(PATIENCE, memory.collect()).await;
+        let collected = clock.within(TIMEOUT, memory.collect()).await;
         ensure!(collected.is_some(), "garbage collection timed out");
-        let held = memory.used() - before;
-        ensure!(held == 5 * MB, "{held} bytes are used after a collection, but 5 MB are reserved");
+        let used = memory.used() - before;
+        ensure!(used == 5 * MB, "{used} bytes are used after a collection, but 5 MB are reserved");
     }
     drop(kept);
     Ok(())
 }
 
-pub(super) async fn claims_of_an_ended_boot_do_nothing(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn reservations_from_old_boot_have_no_effect(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let old = bench.host("n2");
     let memory = old.memory();
-    let claims = ask(&old, "the first boot", async move {
-        let kept = memory.claim("table", 7 * MB).said("claim")?;
-        Ok((kept, memory.claim("index", 2 * MB).said("claim")?))
+    let reservations = spawn_on(&old, "the first boot", async move {
+        let kept = memory.claim("table", 7 * MB).context("claim")?;
+        Ok((kept, memory.claim("index", 2 * MB).context("claim")?))
     });
-    let (mut kept, dropped) = claims.get(&clock).await?;
+    let (mut kept, dropped) = reservations.get(&clock).await?;
     let new = bench.reboot("n2").await;
     let memory = new.memory();
-    let fresh = memory.used();
+    let baseline = memory.used();
     let other = bench.host("n1").memory().used();
-    ensure!(fresh == other, "a new boot uses {fresh} bytes, but an idle host uses {other}");
-    let own = memory.claim("table", MB).said("claim")?;
+    ensure!(baseline == other, "a new boot uses {baseline} bytes, but an idle host uses {other}");
+    let current = memory.claim("table", MB).context("claim")?;
     // A backend may or may not return errors to the old boot's handles, but their calls must have
     // no effect.
     let late = old.memory().claim("table", MB);
@@ -92,11 +92,11 @@ pub(super) async fn claims_of_an_ended_boot_do_nothing(bench: Arc<dyn Bench>) ->
     let _ = kept.set(9 * MB);
     drop((dropped, late));
     let _ = kept.set(0);
-    let held = memory.used() - fresh;
+    let used = memory.used() - baseline;
     ensure!(
-        held == MB,
-        "the old boot's reservations are counted: {held} bytes are used, but {MB} are reserved"
+        used == MB,
+        "the old boot's reservations are counted: {used} bytes are used, but {MB} are reserved"
     );
-    drop((kept, own));
+    drop((kept, current));
     Ok(())
 }

@@ -12,198 +12,206 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_real::sync::oneshot;
 
-use super::{Bench, Outcome, PATIENCE, Reply, Said, ask, ensure};
+use super::{Bench, ErrorContext, Outcome, TIMEOUT, TaskResult, ensure, spawn_on};
 use crate::{Chunks, Class, Clock, Receiver, Sender, Style, TrySendError};
 
 pub(super) const CLASS: Class = Class("conformance");
 pub(super) const PORT: u16 = 7000;
 /// The frame size, in bytes, in cases that fill the send window.
-pub(super) const BULK: usize = 64 << 10;
+pub(super) const BULK_FRAME_LEN: usize = 64 << 10;
 
 /// The sending and receiving halves of one endpoint of a connection.
-pub(super) type Ends = (Sender, Receiver);
+pub(super) type Halves = (Sender, Receiver);
 
 /// Connects `n1` to `n2`, which runs `work` on the accepted connection. Returns `n1`'s endpoint,
 /// `n1`'s clock, and the pending result of `work`.
 pub(super) async fn connect<T, F>(
     bench: &Arc<dyn Bench>,
     style: Style,
-    work: impl FnOnce(Ends, Clock) -> F + Send + 'static,
-) -> Result<(Ends, Clock, Reply<T>), String>
+    work: impl FnOnce(Halves, Clock) -> F + Send + 'static,
+) -> Result<(Halves, Clock, TaskResult<T>), String>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
 {
-    let far = bench.host("n2");
+    let remote = bench.host("n2");
     let addr = bench.addr("n2", PORT);
-    let (ready, listens) = oneshot::channel();
-    let net = far.net();
-    let clock = far.clock();
-    let at = addr.clone();
-    let reply = ask(&far, "the listening end", async move {
-        let listener = net.listen(&at).await.said("listen")?;
+    let (ready, listening) = oneshot::channel();
+    let net = remote.net();
+    let clock = remote.clock();
+    let listen_addr = addr.clone();
+    let server = spawn_on(&remote, "the listening end", async move {
+        let listener = net.listen(&listen_addr).await.context("listen")?;
         let _ = ready.send(());
-        let conn = listener.accept().await.said("accept")?;
+        let conn = listener.accept().await.context("accept")?;
         ensure!(!conn.peer().is_empty(), "the accepted connection has an empty peer name");
         work(conn.split(), clock).await
     });
-    let near = bench.host("n1");
-    let listens = near.clock().within(PATIENCE, listens).await;
-    ensure!(matches!(listens, Some(Ok(()))), "n2 did not start listening");
-    let conn = near.net().dial(&addr, PATIENCE, style).await.said("dial")?;
-    Ok((conn.split(), near.clock(), reply))
+    let local = bench.host("n1");
+    let listening = local.clock().within(TIMEOUT, listening).await;
+    ensure!(matches!(listening, Some(Ok(()))), "n2 did not start listening");
+    let conn = local.net().dial(&addr, TIMEOUT, style).await.context("dial")?;
+    Ok((conn.split(), local.clock(), server))
 }
 
 /// Builds a frame that can be identified and checked for corruption: its number, followed by bytes
 /// derived from that number.
-pub(super) fn frame(number: u64, len: usize) -> Chunks {
+pub(super) fn numbered_frame(number: u64, len: usize) -> Chunks {
     let mut rope = Chunks::from(number.to_le_bytes().to_vec());
     rope.push(Bytes::from(vec![number as u8 ^ 0x5a; len.saturating_sub(8)]));
     rope
 }
 
-pub(super) fn number(frame: &Chunks) -> Result<u64, String> {
+pub(super) fn verified_number(frame: &Chunks) -> Result<u64, String> {
     let bytes = frame.to_bytes();
     let Some(head) = bytes.first_chunk::<8>() else {
         return Err(format!("received a frame of {} bytes that was never sent", bytes.len()));
     };
     let number = u64::from_le_bytes(*head);
-    let sound = bytes[8..].iter().all(|byte| *byte == number as u8 ^ 0x5a);
-    ensure!(sound, "frame {number} is corrupt");
+    let intact = bytes[8..].iter().all(|byte| *byte == number as u8 ^ 0x5a);
+    ensure!(intact, "frame {number} is corrupt");
     Ok(number)
 }
 
 pub(super) async fn frames_arrive_once_and_in_order(bench: Arc<dyn Bench>) -> Outcome {
     const SIZES: [usize; 6] = [8, 100, 1 << 20, 9, 70_000, 8];
-    let echoes = connect(&bench, Style::Stream, async |(mut tx, mut rx): Ends, _| {
-        while let Some(frame) = rx.recv().await.said("recv")? {
-            tx.send(CLASS, frame).await.said("echo")?;
+    let connecting = connect(&bench, Style::Stream, async |(mut tx, mut rx): Halves, _| {
+        while let Some(frame) = rx.recv().await.context("recv")? {
+            tx.send(CLASS, frame).await.context("echo")?;
         }
         Ok(())
     });
-    let ((mut tx, mut rx), clock, echo) = echoes.await?;
+    let ((mut tx, mut rx), clock, echo) = connecting.await?;
     // Submit all sends before awaiting any. Frames must be sent in call order.
     let sends: Vec<_> =
-        SIZES.iter().zip(1..).map(|(len, n)| tx.send(CLASS, frame(n, *len))).collect();
+        SIZES.iter().zip(1..).map(|(len, n)| tx.send(CLASS, numbered_frame(n, *len))).collect();
     for send in sends {
-        send.await.said("send")?;
+        send.await.context("send")?;
     }
-    tx.send(CLASS, Chunks::new()).await.said("send of an empty frame")?;
+    tx.send(CLASS, Chunks::new()).await.context("send of an empty frame")?;
     tx.close();
     for (len, expected) in SIZES.iter().zip(1..) {
-        let Some(frame) = rx.recv().await.said("recv")? else {
+        let Some(frame) = rx.recv().await.context("recv")? else {
             return Err(format!("the stream ended before frame {expected}"));
         };
-        let found = number(&frame)?;
+        let found = verified_number(&frame)?;
         ensure!(found == expected, "frame {found} arrived instead of {expected}");
         ensure!(frame.len() == *len as u64, "frame {found} has {} bytes, not {len}", frame.len());
     }
-    let empty = rx.recv().await.said("recv")?;
+    let empty = rx.recv().await.context("recv")?;
     ensure!(empty.as_ref().is_some_and(Chunks::is_empty), "the empty frame arrived as {empty:?}");
-    let end = rx.recv().await.said("recv")?;
+    let end = rx.recv().await.context("recv")?;
     ensure!(end.is_none(), "received a frame that was never sent");
     echo.get(&clock).await
 }
 
 pub(super) async fn half_close_delivers_everything(bench: Arc<dyn Bench>) -> Outcome {
-    let answers = connect(&bench, Style::Stream, async |(mut tx, mut rx): Ends, clock| {
+    let connecting = connect(&bench, Style::Stream, async |(mut tx, mut rx): Halves, clock| {
         let mut seen = Vec::new();
         loop {
-            let next = clock.within(PATIENCE, rx.recv()).await;
+            let next = clock.within(TIMEOUT, rx.recv()).await;
             let Some(next) = next else { return Err("the half-close never arrives".to_string()) };
-            match next.said("recv up to the half-close")? {
-                Some(frame) => seen.push(number(&frame)?),
+            match next.context("recv up to the half-close")? {
+                Some(frame) => seen.push(verified_number(&frame)?),
                 None => break,
             }
         }
         ensure!(seen == [1, 2, 3], "before the half-close {seen:?} arrived instead of 1, 2, 3");
         // The other direction is still open.
-        tx.send(CLASS, frame(4, 50_000)).await.said("respond after the peer's half-close")?;
-        tx.send(CLASS, frame(5, 8)).await.said("respond after the peer's half-close")?;
+        tx.send(CLASS, numbered_frame(4, 50_000))
+            .await
+            .context("respond after the peer's half-close")?;
+        tx.send(CLASS, numbered_frame(5, 8))
+            .await
+            .context("respond after the peer's half-close")?;
         Ok(())
     });
-    let ((mut tx, mut rx), clock, far) = answers.await?;
+    let ((mut tx, mut rx), clock, server) = connecting.await?;
     for n in 1..=3 {
-        tx.send(CLASS, frame(n, 200_000)).await.said("send")?;
+        tx.send(CLASS, numbered_frame(n, 200_000)).await.context("send")?;
     }
     tx.close();
-    far.get(&clock).await?;
+    server.get(&clock).await?;
     let mut seen = Vec::new();
-    while let Some(frame) = rx.recv().await.said("recv after the local half-close")? {
-        seen.push(number(&frame)?);
+    while let Some(frame) = rx.recv().await.context("recv after the local half-close")? {
+        seen.push(verified_number(&frame)?);
     }
     ensure!(seen == [4, 5], "after the half-close {seen:?} came back instead of 4, 5");
     Ok(())
 }
 
 pub(super) async fn abort_is_seen_as_a_reset(bench: Arc<dyn Bench>) -> Outcome {
-    let hears = connect(&bench, Style::Stream, async |(mut tx, mut rx): Ends, clock: Clock| {
-        rx.recv().await.said("recv before the abort")?;
-        tx.send(CLASS, frame(2, 8)).await.said("respond")?;
-        let after = clock.within(PATIENCE, rx.recv()).await;
-        let Some(after) = after else { return Err("the abort never arrives".to_string()) };
-        let kind = after.map_err(|why| why.kind());
-        ensure!(
-            matches!(kind, Err(ErrorKind::ConnectionReset)),
-            "recv after the abort returned {kind:?}"
-        );
-        for _ in 0..100 {
-            if tx.send(CLASS, frame(3, 8)).await.is_err() {
-                return Ok(());
+    let connecting =
+        connect(&bench, Style::Stream, async |(mut tx, mut rx): Halves, clock: Clock| {
+            rx.recv().await.context("recv before the abort")?;
+            tx.send(CLASS, numbered_frame(2, 8)).await.context("respond")?;
+            let after = clock.within(TIMEOUT, rx.recv()).await;
+            let Some(after) = after else { return Err("the abort never arrives".to_string()) };
+            let kind = after.map_err(|why| why.kind());
+            ensure!(
+                matches!(kind, Err(ErrorKind::ConnectionReset)),
+                "recv after the abort returned {kind:?}"
+            );
+            for _ in 0..100 {
+                if tx.send(CLASS, numbered_frame(3, 8)).await.is_err() {
+                    return Ok(());
+                }
+                clock.sleep(Duration::from_millis(5)).await;
             }
-            clock.sleep(Duration::from_millis(5)).await;
-        }
-        Err("sends on a reset connection keep succeeding".to_string())
-    });
-    let ((mut tx, mut rx), clock, far) = hears.await?;
-    tx.send(CLASS, frame(1, 8)).await.said("send")?;
-    rx.recv().await.said("recv of the response")?;
+            Err("sends on a reset connection keep succeeding".to_string())
+        });
+    let ((mut tx, mut rx), clock, server) = connecting.await?;
+    tx.send(CLASS, numbered_frame(1, 8)).await.context("send")?;
+    rx.recv().await.context("recv of the response")?;
     tx.abort();
-    far.get(&clock).await?;
-    let own = clock.within(PATIENCE, rx.recv()).await;
-    ensure!(matches!(own, Some(Err(_))), "recv on the aborting side returned {own:?}");
+    server.get(&clock).await?;
+    let local_recv = clock.within(TIMEOUT, rx.recv()).await;
+    ensure!(
+        matches!(local_recv, Some(Err(_))),
+        "recv on the aborting side returned {local_recv:?}"
+    );
     Ok(())
 }
 
-pub(super) async fn a_full_window_makes_senders_wait(bench: Arc<dyn Bench>) -> Outcome {
-    const MOST: u64 = 4096;
-    let (go, gone) = oneshot::channel::<()>();
-    let reads = connect(&bench, Style::Stream, async |(_tx, mut rx): Ends, _| {
-        let _ = gone.await;
+pub(super) async fn full_window_blocks_senders(bench: Arc<dyn Bench>) -> Outcome {
+    const MAX_FRAMES: u64 = 4096;
+    let (start_tx, start_rx) = oneshot::channel::<()>();
+    let connecting = connect(&bench, Style::Stream, async |(_tx, mut rx): Halves, _| {
+        let _ = start_rx.await;
         let mut expected = 0;
-        while let Some(frame) = rx.recv().await.said("recv")? {
-            let found = number(&frame)?;
+        while let Some(frame) = rx.recv().await.context("recv")? {
+            let found = verified_number(&frame)?;
             ensure!(found == expected, "frame {found} arrived instead of {expected}");
             expected += 1;
         }
         Ok(expected)
     });
-    let ((mut tx, _rx), clock, far) = reads.await?;
+    let ((mut tx, _rx), clock, server) = connecting.await?;
     let mut sent = 0;
     let mut waiting = loop {
         ensure!(
-            sent < MOST,
-            "{sent} frames of {BULK} bytes were sent to a peer that is not reading"
+            sent < MAX_FRAMES,
+            "{sent} frames of {BULK_FRAME_LEN} bytes were sent to a peer that is not reading"
         );
-        let mut send = Box::pin(tx.send(CLASS, frame(sent, BULK)));
+        let mut send = Box::pin(tx.send(CLASS, numbered_frame(sent, BULK_FRAME_LEN)));
         match clock.within(Duration::from_millis(100), send.as_mut()).await {
-            Some(done) => done.said("send")?,
+            Some(done) => done.context("send")?,
             None => break send,
         }
         sent += 1;
     };
     sent += 1;
-    let full = tx.try_send(CLASS, frame(u64::MAX, BULK));
+    let full = tx.try_send(CLASS, numbered_frame(u64::MAX, BULK_FRAME_LEN));
     ensure!(full == Err(TrySendError::Full), "try_send with a full window returned {full:?}");
-    let _ = go.send(());
-    let waited = clock.within(PATIENCE, waiting.as_mut()).await;
+    let _ = start_tx.send(());
+    let waited = clock.within(TIMEOUT, waiting.as_mut()).await;
     ensure!(
         matches!(waited, Some(Ok(()))),
         "after the peer started reading, the blocked send returned {waited:?}"
     );
     // The window eventually has space again.
     for _ in 0..1000 {
-        match tx.try_send(CLASS, frame(sent, BULK)) {
+        match tx.try_send(CLASS, numbered_frame(sent, BULK_FRAME_LEN)) {
             Ok(()) => {
                 sent += 1;
                 break;
@@ -215,29 +223,29 @@ pub(super) async fn a_full_window_makes_senders_wait(bench: Arc<dyn Bench>) -> O
         }
     }
     tx.close();
-    let arrived = far.get(&clock).await?;
+    let arrived = server.get(&clock).await?;
     ensure!(arrived == sent, "{arrived} of {sent} frames arrived");
     Ok(())
 }
 
-pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn dropped_recv_loses_no_frames(bench: Arc<dyn Bench>) -> Outcome {
     const COUNT: u64 = 30;
-    let sends = connect(&bench, Style::Stream, async |(mut tx, _rx): Ends, clock: Clock| {
+    let connecting = connect(&bench, Style::Stream, async |(mut tx, _rx): Halves, clock: Clock| {
         for n in 0..COUNT {
-            tx.send(CLASS, frame(n, 300_000)).await.said("send")?;
+            tx.send(CLASS, numbered_frame(n, 300_000)).await.context("send")?;
             clock.sleep(Duration::from_micros(300)).await;
         }
         Ok(())
     });
-    let ((_tx, mut rx), clock, far) = sends.await?;
+    let ((_tx, mut rx), clock, server) = connecting.await?;
     let mut expected = 0;
-    let deadline = clock.now() + PATIENCE;
+    let deadline = clock.now() + TIMEOUT;
     loop {
         match clock.within(Duration::from_micros(50), rx.recv()).await {
             None => ensure!(clock.now() < deadline, "timed out waiting for frame {expected}"),
-            Some(next) => match next.said("recv")? {
+            Some(next) => match next.context("recv")? {
                 Some(frame) => {
-                    let found = number(&frame)?;
+                    let found = verified_number(&frame)?;
                     ensure!(found == expected, "frame {found} arrived instead of {expected}");
                     expected += 1;
                 }
@@ -246,28 +254,28 @@ pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outco
         }
     }
     ensure!(expected == COUNT, "{expected} of {COUNT} frames arrived");
-    far.get(&clock).await
+    server.get(&clock).await
 }
 
-pub(super) async fn dialling_the_dead_ends_in_time(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn connect_without_listener_fails_in_time(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let net = host.net();
     let clock = host.clock();
     let limit = Duration::from_millis(500);
     for addr in [bench.dead_addr(), bench.addr("n2", 7999)] {
-        let dialled = clock.within(limit * 4, net.dial(&addr, limit, Style::Stream)).await;
-        let Some(dialled) = dialled else {
+        let connected = clock.within(limit * 4, net.dial(&addr, limit, Style::Stream)).await;
+        let Some(connected) = connected else {
             return Err(format!("connecting to {addr} with a timeout of {limit:?} did not return"));
         };
-        let kind = dialled.map(drop).map_err(|why| why.kind());
-        let honest = [Err(ErrorKind::ConnectionRefused), Err(ErrorKind::TimedOut)];
+        let kind = connected.map(drop).map_err(|why| why.kind());
+        let acceptable = [Err(ErrorKind::ConnectionRefused), Err(ErrorKind::TimedOut)];
         ensure!(
-            honest.contains(&kind),
+            acceptable.contains(&kind),
             "connecting to {addr}, which has no listener, returned {kind:?}"
         );
     }
     // A running host without a listener must refuse the connection.
-    let refused = net.dial(&bench.addr("n2", 7999), PATIENCE, Style::Stream).await;
+    let refused = net.dial(&bench.addr("n2", 7999), TIMEOUT, Style::Stream).await;
     let kind = refused.map(drop).map_err(|why| why.kind());
     ensure!(
         kind == Err(ErrorKind::ConnectionRefused),
@@ -276,12 +284,12 @@ pub(super) async fn dialling_the_dead_ends_in_time(bench: Arc<dyn Bench>) -> Out
     Ok(())
 }
 
-pub(super) async fn an_address_has_one_listener(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn address_has_at_most_one_listener(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let addr = bench.addr("n1", PORT);
     let net = host.net();
     let clock = host.clock();
-    let first = net.listen(&addr).await.said("listen")?;
+    let first = net.listen(&addr).await.context("listen")?;
     let second = net.listen(&addr).await.map(drop).map_err(|why| why.kind());
     ensure!(second == Err(ErrorKind::AddrInUse), "a second listen returned {second:?}");
     drop(first);
@@ -294,32 +302,37 @@ pub(super) async fn an_address_has_one_listener(bench: Arc<dyn Bench>) -> Outcom
     Err("the address is still in use after its listener was dropped".to_string())
 }
 
-pub(super) async fn datagrams_are_whole_and_never_wait(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn datagrams_are_intact_and_never_block(bench: Arc<dyn Bench>) -> Outcome {
     const COUNT: u64 = 600;
-    let (go, gone) = oneshot::channel::<()>();
-    let reads = connect(&bench, Style::Datagram, async |(_tx, mut rx): Ends, clock: Clock| {
-        let _ = gone.await;
-        let mut seen = vec![false; COUNT as usize];
-        let quiet = Duration::from_secs(1);
-        while let Some(Ok(Some(frame))) = clock.within(quiet, rx.recv()).await {
-            let number = number(&frame)?;
-            ensure!(number < COUNT, "datagram {number} was never sent");
-            ensure!(frame.len() == BULK as u64, "datagram {number} has {} bytes", frame.len());
-            let twice = std::mem::replace(&mut seen[number as usize], true);
-            ensure!(!twice, "datagram {number} was sent once and arrived twice");
-        }
-        Ok(seen.into_iter().filter(|seen| *seen).count())
-    });
-    let ((mut tx, _rx), clock, far) = reads.await?;
+    let (start_tx, start_rx) = oneshot::channel::<()>();
+    let connecting =
+        connect(&bench, Style::Datagram, async |(_tx, mut rx): Halves, clock: Clock| {
+            let _ = start_rx.await;
+            let mut seen = vec![false; COUNT as usize];
+            let idle_timeout = Duration::from_secs(1);
+            while let Some(Ok(Some(frame))) = clock.within(idle_timeout, rx.recv()).await {
+                let number = verified_number(&frame)?;
+                ensure!(number < COUNT, "datagram {number} was never sent");
+                ensure!(
+                    frame.len() == BULK_FRAME_LEN as u64,
+                    "datagram {number} has {} bytes",
+                    frame.len()
+                );
+                let twice = std::mem::replace(&mut seen[number as usize], true);
+                ensure!(!twice, "datagram {number} was sent once and arrived twice");
+            }
+            Ok(seen.into_iter().filter(|seen| *seen).count())
+        });
+    let ((mut tx, _rx), clock, server) = connecting.await?;
     for n in 0..COUNT {
         // The receiver is not reading yet, so the window soon fills up.
-        let sent = clock.within(PATIENCE, tx.send(CLASS, frame(n, BULK))).await;
+        let sent = clock.within(TIMEOUT, tx.send(CLASS, numbered_frame(n, BULK_FRAME_LEN))).await;
         let Some(sent) = sent else { return Err(format!("sending datagram {n} blocked")) };
-        sent.said("send of a datagram")?;
+        sent.context("send of a datagram")?;
     }
-    let _ = go.send(());
+    let _ = start_tx.send(());
     tx.close();
-    let arrived = far.get(&clock).await?;
+    let arrived = server.get(&clock).await?;
     ensure!(arrived > 0, "none of {COUNT} datagrams arrived over a healthy link");
     Ok(())
 }

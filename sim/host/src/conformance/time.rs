@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use super::{Bench, HOLD, HOLD_KIND, Outcome, PATIENCE, ask, ensure, ms};
+use super::{Bench, HOLD, HOLD_KIND, Outcome, TIMEOUT, ensure, ms, spawn_on};
 use crate::{Chunks, Class, Clock, Host, Mono, OpenMode, Task, Thread, Work};
 
 pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
@@ -39,7 +39,7 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
 
 /// The suite cannot suspend a host, so this checks what holds either way: the timer clock (`awake`)
 /// advances no more than the monotonic clock, and a sleep lasts its full duration on both.
-pub(super) async fn timers_go_by_the_time_awake(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     for span in [ms(1), ms(30)] {
         let now = clock.now();
@@ -60,85 +60,92 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let order = Arc::new(Mutex::new(Vec::new()));
     let start = host.clock().now();
-    let replies: Vec<_> = [75, 25, 125, 50, 100]
+    let sleepers: Vec<_> = [75, 25, 125, 50, 100]
         .into_iter()
         .map(|delay| {
             let clock = host.clock();
             let order = order.clone();
-            ask(&host, "sleep", async move {
+            spawn_on(&host, "sleep", async move {
                 clock.sleep_until(start + ms(delay)).await;
                 order.lock().expect("the lock is not poisoned").push(delay);
                 Ok(())
             })
         })
         .collect();
-    for reply in replies {
-        reply.get(&host.clock()).await?;
+    for sleeper in sleepers {
+        sleeper.get(&host.clock()).await?;
     }
     let order = order.lock().expect("the lock is not poisoned").clone();
     ensure!(order == [25, 50, 75, 100, 125], "sleeps ended in the order {order:?}");
     Ok(())
 }
 
-pub(super) async fn within_gives_up_in_time(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn within_times_out_on_time(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
-    let quick = clock.within(PATIENCE, async { 7 }).await;
+    let quick = clock.within(TIMEOUT, async { 7 }).await;
     ensure!(quick == Some(7), "an immediately ready future returned {quick:?}");
     let start = clock.now();
     let never = clock.within(ms(20), clock.sleep_until(Mono::NEVER)).await;
     let waited = clock.now().since(start);
     ensure!(never.is_none(), "an infinite sleep ended");
-    ensure!(waited >= ms(20) && waited < PATIENCE, "a 20 ms timeout expired after {waited:?}");
+    ensure!(waited >= ms(20) && waited < TIMEOUT, "a 20 ms timeout expired after {waited:?}");
     Ok(())
 }
 
 /// Returns the time at which the alarm fires, or `None` if it does not fire within `span`.
-async fn rings(clock: &Clock, alarm: &mut crate::Alarm, span: Duration) -> Option<Mono> {
+async fn wait_for_alarm(clock: &Clock, alarm: &mut crate::Alarm, span: Duration) -> Option<Mono> {
     clock.within(span, alarm.ring()).await.map(|()| clock.now())
 }
 
-pub(super) async fn alarms_can_be_moved(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let mut alarm = clock.alarm();
-    ensure!(rings(&clock, &mut alarm, ms(20)).await.is_none(), "an alarm that was not set fired");
+    ensure!(
+        wait_for_alarm(&clock, &mut alarm, ms(20)).await.is_none(),
+        "an alarm that was not set fired"
+    );
 
     let due = clock.now() + ms(20);
     alarm.set(due);
-    let rung = rings(&clock, &mut alarm, PATIENCE).await;
-    ensure!(rung.is_some_and(|at| at >= due), "an alarm set for {due:?} fired at {rung:?}");
-    ensure!(rings(&clock, &mut alarm, ms(40)).await.is_none(), "the alarm fired twice");
+    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
+    ensure!(fired_at.is_some_and(|at| at >= due), "an alarm set for {due:?} fired at {fired_at:?}");
+    ensure!(wait_for_alarm(&clock, &mut alarm, ms(40)).await.is_none(), "the alarm fired twice");
 
     // Arm the alarm for a distant deadline, then move it earlier.
-    alarm.set(clock.now() + PATIENCE * 2);
+    alarm.set(clock.now() + TIMEOUT * 2);
     ensure!(
-        rings(&clock, &mut alarm, ms(5)).await.is_none(),
+        wait_for_alarm(&clock, &mut alarm, ms(5)).await.is_none(),
         "the alarm fired long before its deadline"
     );
     let due = clock.now() + ms(20);
     alarm.set(due);
-    let rung = rings(&clock, &mut alarm, PATIENCE).await;
+    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
     ensure!(
-        rung.is_some_and(|at| at >= due),
-        "an alarm moved earlier, to {due:?}, fired at {rung:?}"
+        fired_at.is_some_and(|at| at >= due),
+        "an alarm moved earlier, to {due:?}, fired at {fired_at:?}"
     );
 
     // Arm the alarm for a near deadline, then postpone it. The first deadline must not fire.
     alarm.set(clock.now() + ms(30));
     ensure!(
-        rings(&clock, &mut alarm, ms(1)).await.is_none_or(|at| at >= due),
+        wait_for_alarm(&clock, &mut alarm, ms(1)).await.is_none_or(|at| at >= due),
         "the alarm fired early"
     );
     let due = clock.now() + ms(120);
     alarm.set(due);
-    let rung = rings(&clock, &mut alarm, PATIENCE).await;
-    ensure!(rung.is_some_and(|at| at >= due), "an alarm postponed to {due:?} fired at {rung:?}");
+    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
+    ensure!(
+        fired_at.is_some_and(|at| at >= due),
+        "an alarm postponed to {due:?} fired at {fired_at:?}"
+    );
 
     alarm.set(clock.now() + ms(20));
-    let armed = std::future::poll_fn(|cx| Poll::Ready(alarm.poll_ring(cx).is_ready())).await;
-    ensure!(!armed, "the alarm fired immediately");
+    let fired_immediately =
+        std::future::poll_fn(|cx| Poll::Ready(alarm.poll_ring(cx).is_ready())).await;
+    ensure!(!fired_immediately, "the alarm fired immediately");
     alarm.clear();
     ensure!(
-        rings(&clock, &mut alarm, ms(60)).await.is_none(),
+        wait_for_alarm(&clock, &mut alarm, ms(60)).await.is_none(),
         "the alarm fired after being cleared"
     );
     Ok(())
@@ -147,41 +154,41 @@ pub(super) async fn alarms_can_be_moved(bench: Arc<dyn Bench>) -> Outcome {
 /// A task that records the times at which it is polled.
 struct Observer {
     polls: Arc<Mutex<Vec<Mono>>>,
-    over: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     task: Task,
 }
 
 impl Observer {
     fn start(host: &Host, thread: &Thread) -> Observer {
         let polls = Arc::new(Mutex::new(Vec::new()));
-        let over = Arc::new(AtomicBool::new(false));
-        let seen = polls.clone();
-        let ends = over.clone();
-        let own = thread.clone();
+        let stop = Arc::new(AtomicBool::new(false));
+        let task_polls = polls.clone();
+        let task_stop = stop.clone();
+        let task_thread = thread.clone();
         let clock = host.clock();
         let task = thread.spawn("observe", async move {
-            while !ends.load(Ordering::SeqCst) {
+            while !task_stop.load(Ordering::SeqCst) {
                 for _ in 0..3 {
-                    seen.lock().expect("the lock is not poisoned").push(clock.now());
-                    own.yield_now().await;
+                    task_polls.lock().expect("the lock is not poisoned").push(clock.now());
+                    task_thread.yield_now().await;
                 }
                 clock.sleep(ms(1)).await;
             }
         });
-        Observer { polls, over, task }
+        Observer { polls, stop, task }
     }
 
     /// Stops the observer, and returns the times at which it was polled.
-    async fn end(self, clock: &Clock) -> Result<Vec<Mono>, String> {
-        self.over.store(true, Ordering::SeqCst);
-        let ended = clock.within(PATIENCE, self.task.join()).await;
+    async fn finish(self, clock: &Clock) -> Result<Vec<Mono>, String> {
+        self.stop.store(true, Ordering::SeqCst);
+        let ended = clock.within(TIMEOUT, self.task.join()).await;
         ensure!(ended.is_some(), "the observer task did not end");
         Ok(std::mem::take(&mut *self.polls.lock().expect("the lock is not poisoned")))
     }
 }
 
 /// Checks that the observer was polled before `start` and after `end`, but not in between.
-fn alone(polls: &[Mono], (start, end): (Mono, Mono)) -> Outcome {
+fn ensure_not_polled_during(polls: &[Mono], (start, end): (Mono, Mono)) -> Outcome {
     if let Some(inside) = polls.iter().find(|at| **at > start && **at < end) {
         let after = inside.since(start);
         return Err(format!("a task was polled {after:?} after another task occupied the thread"));
@@ -199,7 +206,7 @@ fn alone(polls: &[Mono], (start, end): (Mono, Mono)) -> Outcome {
 
 /// Runs `work` on `thread`. `work` returns the interval during which it occupied the thread. Fails
 /// if another task on that thread was polled during the interval.
-async fn holding(
+async fn run_exclusively(
     host: &Host,
     thread: &Thread,
     work: impl Future<Output = (Mono, Mono)> + Send + 'static,
@@ -207,22 +214,22 @@ async fn holding(
     let clock = host.clock();
     let observer = Observer::start(host, thread);
     let span = Arc::new(Mutex::new(None));
-    let told = span.clone();
-    let naps = clock.clone();
+    let task_span = span.clone();
+    let task_clock = clock.clone();
     let holder = thread.spawn("hold", async move {
-        naps.sleep(ms(20)).await;
+        task_clock.sleep(ms(20)).await;
         let held = work.await;
-        *told.lock().expect("the lock is not poisoned") = Some(held);
+        *task_span.lock().expect("the lock is not poisoned") = Some(held);
     });
     ensure!(
-        clock.within(PATIENCE, holder.join()).await.is_some(),
+        clock.within(TIMEOUT, holder.join()).await.is_some(),
         "the task that occupies the thread did not end"
     );
     clock.sleep(ms(20)).await;
     let span = span.lock().expect("the lock is not poisoned").take();
     let span =
         span.ok_or_else(|| "the task that occupies the thread recorded no interval".to_string())?;
-    alone(&observer.end(&clock).await?, span)?;
+    ensure_not_polled_during(&observer.finish(&clock).await?, span)?;
     Ok(span)
 }
 
@@ -236,35 +243,35 @@ fn spin(clock: &Clock, until: Mono) -> Mono {
     clock.now()
 }
 
-pub(super) async fn a_held_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let thread = host.thread("held");
-    let now = host.clock();
-    let own = thread.clone();
+    let clock = host.clock();
+    let task_thread = thread.clone();
     let work = async move {
-        let start = now.now();
+        let start = clock.now();
         let work = Work { kind: HOLD_KIND, bytes: 0 };
-        let end = own.run(work, || spin(&now, start + HOLD)).await;
+        let end = task_thread.run(work, || spin(&clock, start + HOLD)).await;
         (start, end)
     };
-    let (start, end) = holding(&host, &thread, work).await?;
+    let (start, end) = run_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
     ensure!(lasted >= HOLD, "the job lasted {lasted:?}, but its cost is {HOLD:?}");
     Ok(())
 }
 
-pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let clock = host.clock();
     let thread = host.thread("blocked");
-    let far = Observer::start(&host, &host.thread("other"));
+    let other_thread = Observer::start(&host, &host.thread("other"));
     let node = host.clone();
-    let own = thread.clone();
+    let task_thread = thread.clone();
     let work = async move {
         let clock = node.clock();
         let class = Class("conformance");
         let start = clock.now();
-        let blocked = own.block(async {
+        let blocked = task_thread.block(async {
             let file = node.disk().open("blocked", OpenMode::Fresh).await?;
             // More awaits than tokio's cooperative budget allows in one poll.
             for _ in 0..200 {
@@ -276,31 +283,31 @@ pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) ->
         });
         (start, blocked.await.unwrap_or(start))
     };
-    let (start, end) = holding(&host, &thread, work).await?;
+    let (start, end) = run_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
     ensure!(lasted >= ms(20), "a thread that sleeps 20 ms was blocked for {lasted:?}");
-    let far = far.end(&clock).await?;
-    let free = far.iter().any(|at| *at > start && *at < end);
-    ensure!(free, "a task on another thread was not polled during the block");
+    let other_thread = other_thread.finish(&clock).await?;
+    let other_ran = other_thread.iter().any(|at| *at > start && *at < end);
+    ensure!(other_ran, "a task on another thread was not polled during the block");
     Ok(())
 }
 
-pub(super) async fn a_block_outlasts_a_run_in_it(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let thread = host.thread("blocked");
-    let now = host.clock();
-    let own = thread.clone();
+    let clock = host.clock();
+    let task_thread = thread.clone();
     let work = async move {
-        let start = now.now();
-        let end = own.block(async {
-            now.sleep(ms(5)).await;
+        let start = clock.now();
+        let end = task_thread.block(async {
+            clock.sleep(ms(5)).await;
             let work = Work { kind: HOLD_KIND, bytes: 0 };
-            let ran = own.run(work, || spin(&now, now.now() + HOLD)).await;
-            own.block(now.sleep_until(ran + ms(5))).await;
-            now.sleep(ms(5)).await;
-            now.now()
+            let ran = task_thread.run(work, || spin(&clock, clock.now() + HOLD)).await;
+            task_thread.block(clock.sleep_until(ran + ms(5))).await;
+            clock.sleep(ms(5)).await;
+            clock.now()
         });
         (start, end.await)
     };
-    holding(&host, &thread, work).await.map(drop)
+    run_exclusively(&host, &thread, work).await.map(drop)
 }

@@ -18,7 +18,7 @@ pub(super) struct Limits {
     pub(super) max_frame: u64,
     /// The maximum length of a received frame, in bytes.
     pub(super) max_received: u64,
-    pub(super) frame_within: Duration,
+    pub(super) frame_timeout: Duration,
     pub(super) window: u64,
     pub(super) connections: usize,
 }
@@ -50,8 +50,8 @@ pub struct Builder {
     pub(super) data_dir: Option<PathBuf>,
     pub(super) limits: Limits,
     pub(super) bounds: Vec<(Addr, Bounds)>,
-    pub(super) hears: Option<fn(&dyn Event)>,
-    pub(super) sync_adds: Duration,
+    pub(super) event_listener: Option<fn(&dyn Event)>,
+    pub(super) fsync_delay: Duration,
 }
 
 impl Builder {
@@ -69,7 +69,7 @@ impl Builder {
     /// Sets how long a reader waits for the rest of a frame after its first byte, before it resets
     /// the connection. The default is 30 s.
     pub fn frame_within(mut self, time: Duration) -> Builder {
-        self.limits.frame_within = time;
+        self.limits.frame_timeout = time;
         self
     }
 
@@ -98,14 +98,20 @@ impl Builder {
     }
 
     /// Calls `listener` for every event, on the thread that emits it.
-    pub fn hears(mut self, listener: fn(&dyn Event)) -> Builder {
-        self.hears = Some(listener);
+    pub fn on_event(mut self, listener: fn(&dyn Event)) -> Builder {
+        self.event_listener = Some(listener);
         self
+    }
+
+    /// The released name of [`Self::on_event`].
+    #[doc(hidden)]
+    pub fn hears(self, listener: fn(&dyn Event)) -> Builder {
+        self.on_event(listener)
     }
 
     /// Adds the delay `by` to every fsync. The delay blocks the thread that performs the fsync.
     pub fn slower_syncs(mut self, by: Duration) -> Builder {
-        self.sync_adds = by;
+        self.fsync_delay = by;
         self
     }
 

@@ -16,19 +16,19 @@ pub(super) struct Clocks {
     awake_since: Instant,
 }
 
-fn read() -> Duration {
+fn read_boottime() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
 impl Clocks {
     pub(super) fn start() -> Clocks {
-        let start = read();
+        let start = read_boottime();
         Clocks { start, awake_since: Instant::now() }
     }
 
     /// The time since this boot started.
     pub(super) fn now(&self) -> Mono {
-        Mono(crate::unit::nanos(read().saturating_sub(self.start)))
+        Mono(crate::unit::nanos(read_boottime().saturating_sub(self.start)))
     }
 
     /// The time since this boot started, excluding time spent suspended.

@@ -30,7 +30,7 @@ use tokio_real::runtime::Handle;
 use tokio_real::sync::oneshot;
 
 use super::queue::Queue;
-use super::{Step, boot_over, direct_read, locked};
+use super::{OpStatus, boot_ended_error, direct_read, locked};
 use crate::Chunks;
 use crate::backend::{Done, FileId, Op, OpenMode};
 
@@ -41,7 +41,7 @@ struct OpenFile {
     queue: Arc<Queue>,
     /// The offset of the next append. Locked while the file is modified.
     end: Mutex<u64>,
-    spoiled: AtomicBool,
+    poisoned: AtomicBool,
 }
 
 #[derive(Default)]
@@ -49,7 +49,7 @@ struct State {
     next: FileId,
     open: BTreeMap<FileId, Arc<OpenFile>>,
     by_name: BTreeMap<String, Weak<OpenFile>>,
-    unsynced_folders: BTreeSet<PathBuf>,
+    unsynced_dirs: BTreeSet<PathBuf>,
     /// The descriptors that hold the locks of files opened with `OpenMode::Locked`.
     locks: BTreeMap<FileId, File>,
 }
@@ -57,14 +57,14 @@ struct State {
 impl State {
     /// Updates the tracked paths and file names after a directory rename. Paths move from `old` to
     /// `new`, and names from `from` to `to`.
-    fn folder_moved(&mut self, (old, new): (&Path, &Path), (from, to): (&str, &str)) {
+    fn on_dir_renamed(&mut self, (old, new): (&Path, &Path), (from, to): (&str, &str)) {
         let moved = |path: &Path| Some(new.join(path.strip_prefix(old).ok()?));
-        let folders = std::mem::take(&mut self.unsynced_folders).into_iter();
-        self.unsynced_folders = folders.map(|f| moved(&f).unwrap_or(f)).collect();
-        let below = format!("{from}/");
+        let dirs = std::mem::take(&mut self.unsynced_dirs).into_iter();
+        self.unsynced_dirs = dirs.map(|f| moved(&f).unwrap_or(f)).collect();
+        let prefix = format!("{from}/");
         let files = std::mem::take(&mut self.by_name).into_iter();
         self.by_name = files
-            .map(|(name, file)| match name.strip_prefix(&below) {
+            .map(|(name, file)| match name.strip_prefix(&prefix) {
                 Some(rest) => (format!("{to}/{rest}"), file),
                 None => (name, file),
             })
@@ -72,113 +72,117 @@ impl State {
     }
 }
 
-struct Folder {
+struct DataDir {
     root: PathBuf,
     state: Mutex<State>,
     /// The number of successful fsyncs, counting each file and each directory.
     syncs: AtomicU64,
     /// An artificial delay that is added to each fsync.
-    sync_adds: Duration,
-    over: AtomicBool,
+    fsync_delay: Duration,
+    ended: AtomicBool,
     /// The descriptor that holds the lock on the data directory.
     lock: Mutex<Option<File>>,
 }
 
 pub(super) struct Files {
-    folder: Arc<Folder>,
-    names: Arc<Queue>,
+    dir: Arc<DataDir>,
+    dir_queue: Arc<Queue>,
     io: Handle,
 }
 
 impl Files {
     /// Opens and locks the data directory. Fails if another process or boot holds the lock.
-    pub(super) fn open(root: PathBuf, sync_adds: Duration, io: Handle) -> io::Result<Files> {
-        let at = |why: io::Error| {
+    pub(super) fn open(root: PathBuf, fsync_delay: Duration, io: Handle) -> io::Result<Files> {
+        let with_path = |why: io::Error| {
             io::Error::new(why.kind(), format!("data directory {}: {why}", root.display()))
         };
-        fs::create_dir_all(&root).map_err(at)?;
-        let lock = File::open(&root).map_err(at)?;
+        fs::create_dir_all(&root).map_err(with_path)?;
+        let lock = File::open(&root).map_err(with_path)?;
         lock.try_lock().map_err(|why| {
             let text =
                 format!("data directory {} is in use by another node: {why}", root.display());
             io::Error::new(io::ErrorKind::ResourceBusy, text)
         })?;
         let mut state = State::default();
-        walk(&root, &mut |path, is_folder| {
-            if is_folder {
-                state.unsynced_folders.insert(path.to_path_buf());
+        walk(&root, &mut |path, is_dir| {
+            if is_dir {
+                state.unsynced_dirs.insert(path.to_path_buf());
             }
         })?;
-        state.unsynced_folders.insert(root.clone());
-        let folder = Folder {
+        state.unsynced_dirs.insert(root.clone());
+        let dir = DataDir {
             root,
             state: Mutex::new(state),
             syncs: AtomicU64::new(0),
-            sync_adds,
-            over: AtomicBool::new(false),
+            fsync_delay,
+            ended: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
         };
-        Ok(Files { folder: Arc::new(folder), names: Arc::default(), io })
+        Ok(Files { dir: Arc::new(dir), dir_queue: Arc::default(), io })
     }
 
     pub(super) fn syncs(&self) -> u64 {
-        self.folder.syncs.load(Ordering::Relaxed)
+        self.dir.syncs.load(Ordering::Relaxed)
     }
 
     pub(super) fn close(&self, file: FileId) {
-        let mut state = locked(&self.folder.state);
+        let mut state = locked(&self.dir.state);
         let closed = (state.open.remove(&file), state.locks.remove(&file));
         drop(state);
         drop(closed);
     }
 
     /// Prevents queued jobs from starting.
-    pub(super) fn end(&self) {
-        self.folder.over.store(true, Ordering::SeqCst);
+    pub(super) fn stop_jobs(&self) {
+        self.dir.ended.store(true, Ordering::SeqCst);
     }
 
     /// Releases the locks on the data directory and its files, so that another boot can use them.
     pub(super) fn unlock(&self) {
-        locked(&self.folder.lock).take();
-        locked(&self.folder.state).locks.clear();
+        locked(&self.dir.lock).take();
+        locked(&self.dir.state).locks.clear();
     }
 
-    pub(super) fn start(&self, op: Op) -> Step {
+    pub(super) fn start(&self, op: Op) -> OpStatus {
         match op {
             Op::Append { file, data, .. } => {
-                self.on_file(file, move |f| f.append(&data).map(Done::Number))
+                self.submit_file_job(file, move |f| f.append(&data).map(Done::Number))
             }
             Op::WriteAt { file, extents, .. } => {
-                self.on_file(file, move |f| f.write_at(&extents).map(|()| Done::Unit))
+                self.submit_file_job(file, move |f| f.write_at(&extents).map(|()| Done::Unit))
             }
             Op::ReadAt { file, offset, len } => {
-                self.on_file(file, move |f| f.read_at(offset, len).map(Done::Data))
+                self.submit_file_job(file, move |f| f.read_at(offset, len).map(Done::Data))
             }
             Op::Truncate { file, len } => {
-                self.on_file(file, move |f| f.truncate(len).map(|()| Done::Unit))
+                self.submit_file_job(file, move |f| f.truncate(len).map(|()| Done::Unit))
             }
-            Op::Len { file } => self.on_file(file, |f| Ok(Done::Number(*locked(&f.end)))),
+            Op::Len { file } => self.submit_file_job(file, |f| Ok(Done::Number(*locked(&f.end)))),
             Op::Sync { file, .. } => self.sync(file),
-            Op::Open { path, mode } => self
-                .on_names(move |d| d.open(&path, mode).map(Done::File).map_err(|e| at(&path, e))),
-            Op::Rename { from, to } => self.on_names(move |d| {
-                d.rename(&from, &to).map(|()| Done::Unit).map_err(|e| at(&from, e))
+            Op::Open { path, mode } => self.submit_dir_job(move |d| {
+                d.open(&path, mode).map(Done::File).map_err(|e| with_file_name(&path, e))
             }),
-            Op::Remove { path } => self
-                .on_names(move |d| d.remove(&path).map(|()| Done::Unit).map_err(|e| at(&path, e))),
-            Op::List { prefix } => self.on_names(move |d| d.list(&prefix).map(Done::Names)),
-            Op::SyncDir => self.on_names(|d| d.sync_names().map(|()| Done::Unit)),
-            Op::Space => self.on_names(|d| {
+            Op::Rename { from, to } => self.submit_dir_job(move |d| {
+                d.rename(&from, &to).map(|()| Done::Unit).map_err(|e| with_file_name(&from, e))
+            }),
+            Op::Remove { path } => self.submit_dir_job(move |d| {
+                d.remove(&path).map(|()| Done::Unit).map_err(|e| with_file_name(&path, e))
+            }),
+            Op::List { prefix } => self.submit_dir_job(move |d| d.list(&prefix).map(Done::Names)),
+            Op::SyncDir => self.submit_dir_job(|d| d.sync_dirs().map(|()| Done::Unit)),
+            Op::Space => self.submit_dir_job(|d| {
                 let space = rustix::fs::statvfs(&d.root)?;
                 Ok(Done::Number(space.f_bavail.saturating_mul(space.f_frsize)))
             }),
-            other => Step::Ready(Err(io::Error::other(format!("not a file operation: {other:?}")))),
+            other => {
+                OpStatus::Ready(Err(io::Error::other(format!("not a file operation: {other:?}"))))
+            }
         }
     }
 
     /// Reads with `O_DIRECT`, or through the page cache if the file system does not support it.
-    pub(super) fn read_direct(&self, file: FileId, offset: u64, len: u64) -> Step {
-        self.on_file(file, move |f| {
+    pub(super) fn read_direct(&self, file: FileId, offset: u64, len: u64) -> OpStatus {
+        self.submit_file_job(file, move |f| {
             let len = len.min(locked(&f.end).saturating_sub(offset));
             let data = match direct_read::read(&f.file, offset, len)? {
                 Some(bytes) => bytes.into(),
@@ -188,97 +192,101 @@ impl Files {
         })
     }
 
-    fn on_names(&self, work: impl FnOnce(&Folder) -> io::Result<Done> + Send + 'static) -> Step {
-        let folder = self.folder.clone();
-        let (answer, step) = answer();
+    fn submit_dir_job(
+        &self,
+        work: impl FnOnce(&DataDir) -> io::Result<Done> + Send + 'static,
+    ) -> OpStatus {
+        let dir = self.dir.clone();
+        let (result_tx, status) = result_channel();
         let job = move || {
-            if !folder.over.load(Ordering::SeqCst) {
-                let _ = answer.send(work(&folder));
+            if !dir.ended.load(Ordering::SeqCst) {
+                let _ = result_tx.send(work(&dir));
             }
         };
-        self.names.push(&self.io, Box::new(job), false);
-        step
+        self.dir_queue.push(&self.io, Box::new(job), false);
+        status
     }
 
-    fn on_file(
+    fn submit_file_job(
         &self,
         id: FileId,
         work: impl FnOnce(&OpenFile) -> io::Result<Done> + Send + 'static,
-    ) -> Step {
+    ) -> OpStatus {
         let Some(file) = self.file(id) else { return not_open() };
-        let (answer, step) = answer();
-        let folder = self.folder.clone();
+        let (result_tx, status) = result_channel();
+        let dir = self.dir.clone();
         let target = file.clone();
         let job = move || {
-            if !folder.over.load(Ordering::SeqCst) {
-                let _ = answer.send(work(&target).map_err(|why| at(&target.name, why)));
+            if !dir.ended.load(Ordering::SeqCst) {
+                let _ =
+                    result_tx.send(work(&target).map_err(|why| with_file_name(&target.name, why)));
             }
         };
         file.queue.push(&self.io, Box::new(job), false);
-        step
+        status
     }
 
     /// Queues an fsync behind the file's earlier operations. Later operations do not wait for it to
     /// finish.
-    fn sync(&self, id: FileId) -> Step {
+    fn sync(&self, id: FileId) -> OpStatus {
         let Some(file) = self.file(id) else { return not_open() };
-        let (answer, step) = answer();
-        let folder = self.folder.clone();
+        let (result_tx, status) = result_channel();
+        let dir = self.dir.clone();
         let target = file.clone();
         let job = move || {
-            if !folder.over.load(Ordering::SeqCst) {
+            if !dir.ended.load(Ordering::SeqCst) {
                 // Count the fsync before completing it, so that the caller finds it in the count.
-                let outcome = target.sync().inspect(|()| folder.synced());
-                let outcome = outcome.map_err(|why| at(&target.name, why));
-                let _ = answer.send(outcome.map(|()| Done::Unit));
+                let outcome = target.sync().inspect(|()| dir.record_fsync());
+                let outcome = outcome.map_err(|why| with_file_name(&target.name, why));
+                let _ = result_tx.send(outcome.map(|()| Done::Unit));
             }
         };
         file.queue.push(&self.io, Box::new(job), true);
-        step
+        status
     }
 
     fn file(&self, id: FileId) -> Option<Arc<OpenFile>> {
-        locked(&self.folder.state).open.get(&id).cloned()
+        locked(&self.dir.state).open.get(&id).cloned()
     }
 }
 
-fn answer() -> (oneshot::Sender<io::Result<Done>>, Step) {
+fn result_channel() -> (oneshot::Sender<io::Result<Done>>, OpStatus) {
     let (tx, rx) = oneshot::channel();
-    let step = async move { rx.await.unwrap_or_else(|_| Err(boot_over())) };
-    (tx, Step::Running(Box::pin(step)))
+    let status = async move { rx.await.unwrap_or_else(|_| Err(boot_ended_error())) };
+    (tx, OpStatus::Running(Box::pin(status)))
 }
 
 /// Adds the file name to an error, because operating system errors omit it.
-fn at(name: &str, why: io::Error) -> io::Error {
+fn with_file_name(name: &str, why: io::Error) -> io::Error {
     io::Error::new(why.kind(), format!("{name}: {why}"))
 }
 
-fn not_open() -> Step {
-    Step::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is not open")))
+fn not_open() -> OpStatus {
+    OpStatus::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is not open")))
 }
 
 impl OpenFile {
     fn new(name: &str, file: File) -> io::Result<OpenFile> {
         let end = Mutex::new(file.metadata()?.len());
         let name = name.to_string();
-        Ok(OpenFile { name, file, queue: Arc::default(), end, spoiled: AtomicBool::new(false) })
+        Ok(OpenFile { name, file, queue: Arc::default(), end, poisoned: AtomicBool::new(false) })
     }
 
     fn append(&self, data: &Chunks) -> io::Result<u64> {
-        self.whole()?;
+        self.check_not_poisoned()?;
         let mut end = locked(&self.end);
         let at = *end;
-        self.write(at, data).inspect_err(|_| self.cut_back(at))?;
+        self.write(at, data).inspect_err(|_| self.roll_back(at))?;
         *end = at + data.len();
         Ok(at)
     }
 
     fn write_at(&self, extents: &[(u64, Chunks)]) -> io::Result<()> {
-        self.whole()?;
+        self.check_not_poisoned()?;
         let mut end = locked(&self.end);
         let mut after = *end;
         for (offset, data) in extents {
-            self.write(*offset, data).inspect_err(|_| self.cut_back(*end))?;
+            self.write(*offset, data).inspect_err(|_| self.roll_back(*end))?;
             after = after.max(offset + data.len());
         }
         *end = after;
@@ -287,19 +295,19 @@ impl OpenFile {
 
     /// Truncates any data that a failed write left after `end`, so that it cannot appear after a
     /// reboot. The caller must hold the `end` lock.
-    fn cut_back(&self, end: u64) {
-        let cut = match self.file.metadata() {
+    fn roll_back(&self, end: u64) {
+        let truncated = match self.file.metadata() {
             Ok(found) if found.len() <= end => Ok(()),
             _ => self.file.set_len(end),
         };
-        if cut.is_err() {
-            self.spoiled.store(true, Ordering::SeqCst);
+        if truncated.is_err() {
+            self.poisoned.store(true, Ordering::SeqCst);
         }
     }
 
     /// Returns an error if the file is poisoned.
-    fn whole(&self) -> io::Result<()> {
-        if self.spoiled.load(Ordering::SeqCst) {
+    fn check_not_poisoned(&self) -> io::Result<()> {
+        if self.poisoned.load(Ordering::SeqCst) {
             return Err(io::Error::other(
                 "the file is read-only because an earlier fsync or append failed",
             ));
@@ -353,13 +361,13 @@ impl OpenFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.whole()?;
-        self.file.sync_data().inspect_err(|_| self.spoiled.store(true, Ordering::SeqCst))
+        self.check_not_poisoned()?;
+        self.file.sync_data().inspect_err(|_| self.poisoned.store(true, Ordering::SeqCst))
     }
 }
 
 /// Directory operations. Only one job at a time calls these.
-impl Folder {
+impl DataDir {
     fn open(&self, name: &str, mode: OpenMode) -> io::Result<FileId> {
         let path = self.resolve(name)?;
         let shared = locked(&self.state).by_name.get(name).and_then(Weak::upgrade);
@@ -398,17 +406,17 @@ impl Folder {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let folders = from.strip_suffix('/').zip(to.strip_suffix('/'));
-        let (from, to) = folders.unwrap_or((from, to));
+        let dirs = from.strip_suffix('/').zip(to.strip_suffix('/'));
+        let (from, to) = dirs.unwrap_or((from, to));
         let old = self.resolve(from)?;
         let new = self.resolve(to)?;
         fs::metadata(&old)?;
         self.make_parents(&new)?;
         fs::rename(&old, &new)?;
-        self.touch(&old);
+        self.mark_parent_unsynced(&old);
         let mut state = locked(&self.state);
-        if folders.is_some() {
-            state.folder_moved((&old, &new), (from, to));
+        if dirs.is_some() {
+            state.on_dir_renamed((&old, &new), (from, to));
             return Ok(());
         }
         let moved = state.by_name.remove(from);
@@ -422,16 +430,16 @@ impl Folder {
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.resolve(name)?;
         fs::remove_file(&path)?;
-        self.touch(&path);
+        self.mark_parent_unsynced(&path);
         locked(&self.state).by_name.remove(name);
         Ok(())
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        walk(&self.root, &mut |path, is_folder| {
+        walk(&self.root, &mut |path, is_dir| {
             let name = path.strip_prefix(&self.root).ok().and_then(Path::to_str);
-            if let Some(name) = name.filter(|n| !is_folder && n.starts_with(prefix)) {
+            if let Some(name) = name.filter(|n| !is_dir && n.starts_with(prefix)) {
                 names.push(name.to_string());
             }
         })?;
@@ -439,21 +447,21 @@ impl Folder {
         Ok(names)
     }
 
-    fn sync_names(&self) -> io::Result<()> {
-        let folders = std::mem::take(&mut locked(&self.state).unsynced_folders);
-        for folder in &folders {
-            if let Err(why) = File::open(folder).and_then(|f| f.sync_all()) {
-                locked(&self.state).unsynced_folders.extend(folders);
+    fn sync_dirs(&self) -> io::Result<()> {
+        let dirs = std::mem::take(&mut locked(&self.state).unsynced_dirs);
+        for dir in &dirs {
+            if let Err(why) = File::open(dir).and_then(|f| f.sync_all()) {
+                locked(&self.state).unsynced_dirs.extend(dirs);
                 return Err(why);
             }
-            self.synced();
+            self.record_fsync();
         }
         Ok(())
     }
 
     /// Applies the artificial fsync delay, and counts a successful fsync of a file or directory.
-    fn synced(&self) {
-        std::thread::sleep(self.sync_adds);
+    fn record_fsync(&self) {
+        std::thread::sleep(self.fsync_delay);
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -465,13 +473,13 @@ impl Folder {
             self.make_parents(parent)?;
             fs::create_dir(parent)?;
         }
-        self.touch(path);
+        self.mark_parent_unsynced(path);
         Ok(())
     }
 
-    fn touch(&self, path: &Path) {
+    fn mark_parent_unsynced(&self, path: &Path) {
         let parent = path.parent().unwrap_or(&self.root).to_path_buf();
-        locked(&self.state).unsynced_folders.insert(parent);
+        locked(&self.state).unsynced_dirs.insert(parent);
     }
 
     /// Returns the path of `name` in the data directory. Rejects names that could escape it.
@@ -499,16 +507,16 @@ fn try_lock(path: &Path) -> io::Result<File> {
 }
 
 /// Calls `visit(path, is_dir)` for every file and directory under `dir`.
-fn walk(folder: &Path, found: &mut impl FnMut(&Path, bool)) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn walk(dir: &Path, visit: &mut impl FnMut(&Path, bool)) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         let path = entry.path();
         if kind.is_dir() {
-            found(&path, true);
-            walk(&path, found)?;
+            visit(&path, true);
+            walk(&path, visit)?;
         } else if kind.is_file() {
-            found(&path, false);
+            visit(&path, false);
         }
     }
     Ok(())

@@ -9,19 +9,19 @@ use crate::backend::MemoryOp;
 
 /// The sizes of the current reservations, by id.
 #[derive(Default)]
-pub(super) struct Claims {
+pub(super) struct Reservations {
     total: u64,
-    last: u64,
+    last_id: u64,
     bytes: HashMap<u64, u64>,
 }
 
-impl Claims {
+impl Reservations {
     /// Handles a [`MemoryOp`].
-    pub(super) fn answer(&mut self, op: MemoryOp) -> io::Result<u64> {
+    pub(super) fn handle(&mut self, op: MemoryOp) -> io::Result<u64> {
         let (claim, bytes) = match op {
             MemoryOp::Claim { bytes, .. } => {
-                self.last += 1;
-                (self.last, bytes)
+                self.last_id += 1;
+                (self.last_id, bytes)
             }
             MemoryOp::Resize { claim, bytes } => (claim, bytes),
             MemoryOp::Release { claim } => {

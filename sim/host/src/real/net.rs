@@ -28,10 +28,10 @@
 //!
 //! Not supported: TCP keep-alive (nodes have heartbeats), TLS, and non-TCP addresses.
 
+mod accept_error;
+mod admission;
 mod inbox;
-mod newcomer;
 mod outbox;
-mod room;
 
 use std::collections::HashMap;
 use std::io;
@@ -47,31 +47,31 @@ use tokio_real::runtime::Handle;
 use tokio_real::sync::{Mutex as AsyncMutex, Notify, oneshot, watch};
 use tokio_real::time::{sleep, timeout};
 
-use super::{Bounds, Limits, Step, boot_over, locked};
+use super::{Bounds, Limits, OpStatus, boot_ended_error, locked};
 use crate::backend::{Close, ConnId, Done, ListenerId, Op, Style, TrySendError};
 use crate::{Addr, Chunks};
+use accept_error::is_per_connection_error;
+use admission::{BufferLimits, ConnLimiter, ConnSlot, Evictable, LargeFramePermit};
 use inbox::Inbox;
-use newcomer::is_over_newcomer;
-use outbox::{Next, Outbox, Waiting, write_all};
-use room::{Occupant, Room, Seat, Share, Turn};
+use outbox::{BlockedSend, Outbox, WriterAction, write_all};
 
 /// How long to drain the unread input of a closed connection.
 const LINGER: Duration = Duration::from_secs(5);
 /// The buffer size for draining unread input.
-const WASTE: usize = 16 << 10;
+const DRAIN_BUFFER_LEN: usize = 16 << 10;
 
 #[derive(Default)]
 struct Table {
     next: u64,
     conns: HashMap<ConnId, Arc<Conn>>,
-    listeners: HashMap<ListenerId, Arc<Listening>>,
+    listeners: HashMap<ListenerId, Arc<ListenerState>>,
 }
 
-struct Listening {
+struct ListenerState {
     addr: Addr,
     socket: TcpListener,
     limits: Limits,
-    room: Room<Conn>,
+    limiter: ConnLimiter<Conn>,
 }
 
 pub(super) struct Sockets {
@@ -81,38 +81,38 @@ pub(super) struct Sockets {
     io: Handle,
     table: Mutex<Table>,
     /// Limits the number of outgoing connections.
-    dialled: Room<Conn>,
+    outgoing: ConnLimiter<Conn>,
 }
 
 impl Sockets {
     pub(super) fn new(limits: Limits, bounds: Vec<(Addr, Bounds)>, io: Handle) -> Arc<Sockets> {
-        let share = Share { strangers: 0, all: u64::MAX, turns: None };
-        let dialled = Room::new(limits.connections, share);
-        Arc::new(Sockets { limits, bounds, io, table: Mutex::default(), dialled })
+        let buffer_limits = BufferLimits { unverified: 0, verified: u64::MAX, large_frames: None };
+        let outgoing = ConnLimiter::new(limits.connections, buffer_limits);
+        Arc::new(Sockets { limits, bounds, io, table: Mutex::default(), outgoing })
     }
 
-    pub(super) fn start(self: &Arc<Sockets>, op: Op) -> Step {
+    pub(super) fn start(self: &Arc<Sockets>, op: Op) -> OpStatus {
         let sockets = self.clone();
         match op {
-            Op::Listen { addr } => Step::Running(Box::pin(sockets.listen(addr))),
+            Op::Listen { addr } => OpStatus::Running(Box::pin(sockets.listen(addr))),
             Op::Dial { addr, within, style } => {
-                Step::Running(Box::pin(sockets.dial(addr, within, style)))
+                OpStatus::Running(Box::pin(sockets.dial(addr, within, style)))
             }
             Op::Accept { listener } => match locked(&self.table).listeners.get(&listener) {
-                Some(listener) => Step::Running(Box::pin(sockets.accept(listener.clone()))),
-                None => Step::Ready(Err(io::ErrorKind::NotConnected.into())),
+                Some(listener) => OpStatus::Running(Box::pin(sockets.accept(listener.clone()))),
+                None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
             Op::Send { conn, frame, .. } => match self.conn(conn) {
                 Some(conn) => conn.send(frame),
-                None => Step::Ready(Err(io::ErrorKind::NotConnected.into())),
+                None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
             Op::Recv { conn } => match self.conn(conn) {
-                Some(conn) => Step::Running(Box::pin(conn.recv())),
-                None => Step::Ready(Err(io::ErrorKind::NotConnected.into())),
+                Some(conn) => OpStatus::Running(Box::pin(conn.recv())),
+                None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
-            other => {
-                Step::Ready(Err(io::Error::other(format!("not a network operation: {other:?}"))))
-            }
+            other => OpStatus::Ready(Err(io::Error::other(format!(
+                "not a network operation: {other:?}"
+            )))),
         }
     }
 
@@ -128,9 +128,9 @@ impl Sockets {
     }
 
     /// Sets Linux's `TCP_USER_TIMEOUT`, which is in milliseconds.
-    pub(super) fn give_up_after(&self, id: ConnId, silence: Duration) {
+    pub(super) fn give_up_after(&self, id: ConnId, timeout_after: Duration) {
         let Some(read) = self.conn(id).and_then(|conn| locked(&conn.read).clone()) else { return };
-        let millis = silence.as_millis().clamp(1, i32::MAX as u128) as u32;
+        let millis = timeout_after.as_millis().clamp(1, i32::MAX as u128) as u32;
         // This can only fail for a value that is out of range.
         let _ = set_tcp_user_timeout(AsRef::<TcpStream>::as_ref(&*read), millis);
     }
@@ -145,11 +145,11 @@ impl Sockets {
     }
 
     /// Returns whether any connection has frames that the kernel has not yet accepted.
-    pub(super) fn queued(&self) -> bool {
+    pub(super) fn has_unsent_frames(&self) -> bool {
         locked(&self.table).conns.values().any(|conn| locked(&conn.out).queued > 0)
     }
 
-    pub(super) fn end(&self) {
+    pub(super) fn close_all(&self) {
         let table = std::mem::take(&mut *locked(&self.table));
         drop(table);
     }
@@ -166,43 +166,51 @@ impl Sockets {
         let mut limits = self.limits;
         // The buffer limit for connections that have not yet sent a complete frame fits one frame
         // of the maximum length.
-        let mut share = Share { strangers: 4 + limits.max_received, all: u64::MAX, turns: None };
+        let mut buffer_limits = BufferLimits {
+            unverified: 4 + limits.max_received,
+            verified: u64::MAX,
+            large_frames: None,
+        };
         if let Some(bounds) = bounds {
             limits.connections = limits.connections.min(bounds.connections);
             limits.max_received = limits.max_received.min(bounds.frame);
             limits.window = limits.window.min(bounds.window);
-            let greatest = 4 + limits.max_received;
-            let all = bounds.unfinished.max(greatest);
-            let turns = Some((all / 2).max(greatest));
-            share = Share { strangers: (all / 4).max(greatest), all, turns };
+            let max_wire_len = 4 + limits.max_received;
+            let all = bounds.unfinished.max(max_wire_len);
+            let large_frames = Some((all / 2).max(max_wire_len));
+            buffer_limits = BufferLimits {
+                unverified: (all / 4).max(max_wire_len),
+                verified: all,
+                large_frames,
+            };
         }
-        let room = Room::new(limits.connections, share);
+        let limiter = ConnLimiter::new(limits.connections, buffer_limits);
         let mut table = locked(&self.table);
         table.next += 1;
         let id = table.next;
-        table.listeners.insert(id, Arc::new(Listening { addr, socket, room, limits }));
+        table.listeners.insert(id, Arc::new(ListenerState { addr, socket, limiter, limits }));
         Ok(Done::Number(id))
     }
 
-    async fn accept(self: Arc<Sockets>, listening: Arc<Listening>) -> io::Result<Done> {
+    async fn accept(self: Arc<Sockets>, listening: Arc<ListenerState>) -> io::Result<Done> {
         loop {
             match listening.socket.accept().await {
                 Ok((stream, peer)) => {
-                    if let Some(seat) = listening.room.stranger() {
+                    if let Some(slot) = listening.limiter.admit_incoming() {
                         let style = Style::Stream;
                         let limits = listening.limits;
-                        let (done, conn) = self.adopt((stream, peer), style, limits, seat);
-                        listening.room.took(&conn);
+                        let (done, conn) = self.register((stream, peer), style, limits, slot);
+                        listening.limiter.track_unverified(&conn);
                         return Ok(done);
                     }
-                    if let Some(refused) = listening.room.refuse() {
+                    if let Some(refused) = listening.limiter.count_rejection() {
                         tracing::warn!(
                             target: "wavetank",
                             %peer, refused, "too many connections; rejected a new connection"
                         );
                     }
                 }
-                Err(why) if is_over_newcomer(&why) => {}
+                Err(why) if is_per_connection_error(&why) => {}
                 Err(why) => {
                     // The process may be out of file descriptors, for example. Sleep, so that a
                     // caller that retries immediately does not spin.
@@ -219,7 +227,7 @@ impl Sockets {
         within: Duration,
         style: Style,
     ) -> io::Result<Done> {
-        let Some(seat) = self.dialled.invited() else {
+        let Some(slot) = self.outgoing.admit_outgoing() else {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
                 "too many outgoing connections",
@@ -234,17 +242,17 @@ impl Sockets {
             |why: io::Error| io::Error::new(why.kind(), format!("cannot reach {addr}: {why}"));
         let stream = stream.map_err(unreachable)?;
         let peer = stream.peer_addr().map_err(unreachable)?;
-        Ok(self.adopt((stream, peer), style, self.limits, seat).0)
+        Ok(self.register((stream, peer), style, self.limits, slot).0)
     }
 
     /// Registers a connection and starts its writer task. If the connection is already broken, its
     /// first use reports the error.
-    fn adopt(
+    fn register(
         &self,
         (stream, peer): (TcpStream, SocketAddr),
         style: Style,
         limits: Limits,
-        seat: Seat,
+        slot: ConnSlot,
     ) -> (Done, Arc<Conn>) {
         let _ = stream.set_nodelay(true);
         let (read, write) = stream.into_split();
@@ -257,9 +265,9 @@ impl Sockets {
             out: Mutex::default(),
             wake: Notify::new(),
             aborted: watch::channel(false).0,
-            seat,
+            slot,
         });
-        self.io.spawn(conn.clone().write_out(write));
+        self.io.spawn(conn.clone().run_writer(write));
         let mut table = locked(&self.table);
         table.next += 1;
         let id = table.next;
@@ -278,48 +286,50 @@ struct Conn {
     /// Wakes the writer task.
     wake: Notify,
     aborted: watch::Sender<bool>,
-    seat: Seat,
+    slot: ConnSlot,
 }
 
-impl Occupant for Conn {
-    fn seat(&self) -> &Seat {
-        &self.seat
+impl Evictable for Conn {
+    fn slot(&self) -> &ConnSlot {
+        &self.slot
     }
 
     fn evict(&self) {
         let text =
             "evicted because there are too many connections and it has not sent a complete frame";
-        drop(self.cut(io::ErrorKind::ConnectionAborted, text));
+        drop(self.disconnect_peer(io::ErrorKind::ConnectionAborted, text));
     }
 }
 
 impl Conn {
-    fn send(&self, frame: Chunks) -> Step {
+    fn send(&self, frame: Chunks) -> OpStatus {
         if frame.len() > self.limits.max_frame {
             let text = format!(
                 "a frame of {} bytes exceeds the limit of {}",
                 frame.len(),
                 self.limits.max_frame
             );
-            return Step::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, text)));
+            return OpStatus::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
         let mut out = locked(&self.out);
         if let Some(kind) = out.failed {
-            return Step::Ready(Err(kind.into()));
+            return OpStatus::Ready(Err(kind.into()));
         }
         if out.half_closed {
-            return Step::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+            return OpStatus::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let Err(frame) = out.offer(frame, self.limits.window) else {
             self.wake.notify_one();
-            return Step::Ready(Ok(Done::Unit));
+            return OpStatus::Ready(Ok(Done::Unit));
         };
         if self.style == Style::Datagram {
-            return Step::Ready(Ok(Done::Unit));
+            return OpStatus::Ready(Ok(Done::Unit));
         }
-        let (taken, answer) = oneshot::channel();
-        out.waiting.push_back(Waiting { frame, taken });
-        Step::Running(Box::pin(async move { answer.await.unwrap_or_else(|_| Err(boot_over())) }))
+        let (accepted, accepted_rx) = oneshot::channel();
+        out.waiting.push_back(BlockedSend { frame, accepted });
+        OpStatus::Running(Box::pin(async move {
+            accepted_rx.await.unwrap_or_else(|_| Err(boot_ended_error()))
+        }))
     }
 
     fn try_send(&self, frame: Chunks) -> Result<(), TrySendError> {
@@ -343,17 +353,17 @@ impl Conn {
         match how {
             Close::Abort => self.abort(io::ErrorKind::ConnectionAborted),
             Close::Half => locked(&self.out).half_closed = true,
-            Close::Reader => locked(&self.out).reader_gone = true,
+            Close::Reader => locked(&self.out).reader_closed = true,
         }
         // No more frames will be read, so release any large-frame permit.
         if how != Close::Half
             && let Ok(mut inbox) = self.inbox.try_lock()
         {
-            inbox.turn = None;
+            inbox.permit = None;
         }
         self.wake.notify_one();
         let out = locked(&self.out);
-        out.half_closed && out.reader_gone
+        out.half_closed && out.reader_closed
     }
 
     /// Resets the connection by closing its socket with a linger time of zero. The socket closes
@@ -367,12 +377,12 @@ impl Conn {
         out.fail(kind);
         drop(out);
         self.aborted.send_replace(true);
-        self.seat.leave();
+        self.slot.release();
     }
 
     /// Resets the connection because of the peer's behaviour, logs the reason, and returns it as an
     /// error.
-    fn cut(&self, kind: io::ErrorKind, why: &str) -> io::Error {
+    fn disconnect_peer(&self, kind: io::ErrorKind, why: &str) -> io::Error {
         tracing::info!(target: "wavetank", peer = %self.peer, "closing connection: {why}");
         self.abort(kind);
         io::Error::new(kind, why)
@@ -380,47 +390,47 @@ impl Conn {
 
     async fn recv(self: Arc<Conn>) -> io::Result<Done> {
         let mut inbox = self.inbox.lock().await;
-        if inbox.whole() == 0 {
-            inbox.turn = None;
+        if inbox.frame_len() == 0 {
+            inbox.permit = None;
         }
         loop {
-            match inbox.frame(self.limits.max_received) {
+            match inbox.take_frame(self.limits.max_received) {
                 Ok(Some(frame)) => {
-                    self.seat.has_spoken();
+                    self.slot.on_complete_frame();
                     return Ok(Done::Frame(Some(frame)));
                 }
                 Ok(None) if inbox.ended => return Ok(Done::Frame(None)),
                 Ok(None) => {}
-                Err(why) => return Err(self.cut(why.kind(), &why.to_string())),
+                Err(why) => return Err(self.disconnect_peer(why.kind(), &why.to_string())),
             }
             let read = locked(&self.read).clone();
             let Some(read) = read else { return Err(self.failure()) };
-            let left = inbox.left(self.limits.frame_within);
-            if inbox.turn.is_none()
-                && let Some(turn) = self.seat.turn(inbox.whole())
+            let time_left = inbox.time_left(self.limits.frame_timeout);
+            if inbox.permit.is_none()
+                && let Some(permit) = self.slot.acquire_permit(inbox.frame_len())
             {
-                inbox.turn = self.await_turn(turn, left.unwrap_or_default()).await?;
+                inbox.permit = self.await_permit(permit, time_left.unwrap_or_default()).await?;
             }
-            let left = inbox.left(self.limits.frame_within);
-            let waits = inbox.waits();
+            let time_left = inbox.time_left(self.limits.frame_timeout);
+            let wait_timer = inbox.start_wait_timer();
             tokio_real::select! {
                 biased;
-                () = self.raised() => return Err(self.failure()),
+                () = self.wait_for_abort() => return Err(self.failure()),
                 ready = read.readable() => drop(ready?),
-                () = sleep(left.unwrap_or_default()), if left.is_some() => {
+                () = sleep(time_left.unwrap_or_default()), if time_left.is_some() => {
                     let text = "timed out waiting for the rest of a frame";
-                    return Err(self.cut(io::ErrorKind::TimedOut, text));
+                    return Err(self.disconnect_peer(io::ErrorKind::TimedOut, text));
                 }
             }
-            drop(waits);
-            inbox.make_room();
+            drop(wait_timer);
+            inbox.reserve_for_read();
             match read.try_read_buf(&mut inbox.bytes) {
-                Ok(0) => self.at_end(&mut inbox)?,
-                Ok(_) if inbox.turn.is_some() => {}
-                Ok(read) if self.seat.hold(read) => {}
+                Ok(0) => self.handle_eof(&mut inbox)?,
+                Ok(_) if inbox.permit.is_some() => {}
+                Ok(read) if self.slot.add_buffered(read) => {}
                 Ok(_) => {
                     let text = "the listener's buffer limit for incomplete frames was exceeded";
-                    return Err(self.cut(io::ErrorKind::QuotaExceeded, text));
+                    return Err(self.disconnect_peer(io::ErrorKind::QuotaExceeded, text));
                 }
                 Err(why) if why.kind() == io::ErrorKind::WouldBlock => {}
                 Err(why) => return Err(why),
@@ -429,23 +439,23 @@ impl Conn {
     }
 
     /// Waits for a permit to receive the rest of a large frame.
-    async fn await_turn(
+    async fn await_permit(
         &self,
-        turn: impl Future<Output = Option<Turn>>,
+        permit: impl Future<Output = Option<LargeFramePermit>>,
         within: Duration,
-    ) -> io::Result<Option<Turn>> {
+    ) -> io::Result<Option<LargeFramePermit>> {
         tokio_real::select! {
             biased;
-            () = self.raised() => Err(self.failure()),
-            turn = turn => Ok(turn),
+            () = self.wait_for_abort() => Err(self.failure()),
+            permit = permit => Ok(permit),
             () = sleep(within) => {
                 let text = "timed out waiting for buffer space for a large frame: too many are queued";
-                Err(self.cut(io::ErrorKind::TimedOut, text))
+                Err(self.disconnect_peer(io::ErrorKind::TimedOut, text))
             }
         }
     }
 
-    fn at_end(&self, inbox: &mut Inbox) -> io::Result<()> {
+    fn handle_eof(&self, inbox: &mut Inbox) -> io::Result<()> {
         // The kernel reports a connection error only once. If the writer received it, this EOF is
         // not a graceful close. A broken pipe is the exception, because it means that the peer had
         // already closed.
@@ -465,16 +475,16 @@ impl Conn {
         locked(&self.out).failed.unwrap_or(io::ErrorKind::ConnectionAborted).into()
     }
 
-    async fn raised(&self) {
+    async fn wait_for_abort(&self) {
         let mut aborted = self.aborted.subscribe();
         let _ = aborted.wait_for(|aborted| *aborted).await;
     }
 
     /// The writer task, which runs until the connection is closed or broken.
-    async fn write_out(self: Arc<Conn>, mut write: OwnedWriteHalf) {
+    async fn run_writer(self: Arc<Conn>, mut write: OwnedWriteHalf) {
         let outcome = tokio_real::select! {
             biased;
-            () = self.raised() => Ok(()),
+            () = self.wait_for_abort() => Ok(()),
             outcome = self.pump(&mut write) => outcome,
         };
         if let Err(why) = outcome {
@@ -487,20 +497,20 @@ impl Conn {
 
     async fn pump(&self, write: &mut OwnedWriteHalf) -> io::Result<()> {
         loop {
-            let next = locked(&self.out).next();
+            let next = locked(&self.out).next_action();
             match next {
-                Next::Write(parts, frames_bytes) => {
+                WriterAction::Write(parts, frames_bytes) => {
                     write_all(write, parts).await?;
                     let mut out = locked(&self.out);
                     out.queued = out.queued.saturating_sub(frames_bytes);
                     out.admit(self.limits.window);
                 }
-                Next::Wait => self.wake.notified().await,
-                Next::Finish => break,
+                WriterAction::Wait => self.wake.notified().await,
+                WriterAction::Finish => break,
             }
         }
         write.shutdown().await?;
-        while !locked(&self.out).reader_gone {
+        while !locked(&self.out).reader_closed {
             self.wake.notified().await;
         }
         let _ = timeout(LINGER, self.discard()).await;
@@ -511,10 +521,10 @@ impl Conn {
     async fn discard(&self) -> io::Result<()> {
         let read = locked(&self.read).clone();
         let Some(read) = read else { return Ok(()) };
-        let mut waste = vec![0; WASTE];
+        let mut buffer = vec![0; DRAIN_BUFFER_LEN];
         loop {
             read.readable().await?;
-            match read.try_read(&mut waste) {
+            match read.try_read(&mut buffer) {
                 Ok(0) => return Ok(()),
                 Ok(_) => {}
                 Err(why) if why.kind() == io::ErrorKind::WouldBlock => {}

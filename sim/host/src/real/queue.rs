@@ -16,42 +16,42 @@ pub(super) type Job = Box<dyn FnOnce() + Send>;
 /// Jobs that run sequentially on the blocking pool. The queue uses a thread only while it has jobs.
 /// A job marked as concurrent lets later jobs start while it runs.
 #[derive(Default)]
-pub(super) struct Queue(Mutex<(bool, VecDeque<(Job, Leaves)>)>);
+pub(super) struct Queue(Mutex<(bool, VecDeque<(Job, Concurrent)>)>);
 
 /// Whether later jobs may start while this job is running.
-pub(super) type Leaves = bool;
+pub(super) type Concurrent = bool;
 
 impl Queue {
-    pub(super) fn push(self: &Arc<Queue>, io: &Handle, job: Job, leaves: Leaves) {
+    pub(super) fn push(self: &Arc<Queue>, io: &Handle, job: Job, concurrent: Concurrent) {
         let mut state = locked(&self.0);
-        state.1.push_back((job, leaves));
+        state.1.push_back((job, concurrent));
         if !std::mem::replace(&mut state.0, true) {
-            self.go_on(io);
+            self.spawn_worker(io);
         }
     }
 
-    fn go_on(self: &Arc<Queue>, io: &Handle) {
+    fn spawn_worker(self: &Arc<Queue>, io: &Handle) {
         let queue = self.clone();
-        let next = io.clone();
-        drop(io.spawn_blocking(move || queue.run(&next)));
+        let worker_io = io.clone();
+        drop(io.spawn_blocking(move || queue.run(&worker_io)));
     }
 
     fn run(self: &Arc<Queue>, io: &Handle) {
         loop {
-            let (job, leaves) = {
+            let (job, concurrent) = {
                 let mut state = locked(&self.0);
                 let job = state.1.pop_front();
-                if job.as_ref().is_none_or(|(_, leaves)| *leaves) {
+                if job.as_ref().is_none_or(|(_, concurrent)| *concurrent) {
                     state.0 = !state.1.is_empty();
                     if state.0 {
-                        self.go_on(io);
+                        self.spawn_worker(io);
                     }
                 }
                 let Some(job) = job else { return };
                 job
             };
             job();
-            if leaves {
+            if concurrent {
                 return;
             }
         }

@@ -15,7 +15,7 @@ use tokio_real::runtime::{Builder, Handle};
 use tokio_real::sync::{Notify, oneshot, watch};
 use tokio_real::task::AbortHandle;
 
-use super::{Step, locked};
+use super::{OpStatus, locked};
 use crate::backend::{BoxFuture, Done, TaskId, ThreadId};
 
 /// The placeholder thread id that is returned after the machine has shut down.
@@ -29,19 +29,19 @@ struct Worker {
     id: std::thread::ThreadId,
 }
 
-struct Entry {
+struct TaskEntry {
     abort: Option<AbortHandle>,
     ended: Option<oneshot::Receiver<()>>,
 }
 
-type Tasks = Arc<Mutex<HashMap<TaskId, Entry>>>;
+type Tasks = Arc<Mutex<HashMap<TaskId, TaskEntry>>>;
 
 pub(super) struct Threads {
     host: String,
     /// `None` once the machine has shut down.
     workers: Mutex<Option<Vec<Worker>>>,
     /// The OS thread ids of all workers, which are kept after shutdown.
-    own: Mutex<Vec<std::thread::ThreadId>>,
+    thread_ids: Mutex<Vec<std::thread::ThreadId>>,
     tasks: Tasks,
     next_task: AtomicU64,
     panics: Arc<Mutex<Vec<String>>>,
@@ -49,13 +49,13 @@ pub(super) struct Threads {
 }
 
 /// Removes a task from the table when its future is dropped for any reason.
-struct Leaves {
+struct TaskGuard {
     tasks: Tasks,
     id: TaskId,
     _ended: oneshot::Sender<()>,
 }
 
-impl Drop for Leaves {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
         let entry = locked(&self.tasks).remove(&self.id);
         drop(entry);
@@ -67,7 +67,7 @@ impl Threads {
         Threads {
             host,
             workers: Mutex::new(Some(Vec::new())),
-            own: Mutex::default(),
+            thread_ids: Mutex::default(),
             tasks: Tasks::default(),
             next_task: AtomicU64::new(1),
             panics: Arc::default(),
@@ -76,8 +76,8 @@ impl Threads {
     }
 
     /// Returns whether the calling thread is one of this machine's workers.
-    pub(super) fn run_here(&self) -> bool {
-        locked(&self.own).contains(&std::thread::current().id())
+    pub(super) fn is_worker_thread(&self) -> bool {
+        locked(&self.thread_ids).contains(&std::thread::current().id())
     }
 
     pub(super) fn panics(&self) -> Vec<String> {
@@ -88,7 +88,7 @@ impl Threads {
     ///
     /// # Panics
     /// If the operating system cannot create a thread.
-    pub(super) fn named(&self, name: &'static str) -> ThreadId {
+    pub(super) fn get_or_spawn(&self, name: &'static str) -> ThreadId {
         let mut workers = locked(&self.workers);
         let Some(workers) = workers.as_mut() else { return NO_THREAD };
         if let Some(index) = workers.iter().position(|w| w.name == name) {
@@ -98,38 +98,43 @@ impl Threads {
             Builder::new_current_thread().build().expect("failed to build the thread's runtime");
         let handle = runtime.handle().clone();
         let quit = Arc::new(Notify::new());
-        let (ends, ended) = mpsc::channel();
-        let asked = quit.clone();
+        let (ended_tx, ended) = mpsc::channel();
+        let quit_signal = quit.clone();
         let thread = std::thread::Builder::new().name(format!("{}/{name}", self.host));
         let thread = thread.spawn(move || {
-            runtime.block_on(asked.notified());
+            runtime.block_on(quit_signal.notified());
             // Drop the tasks here, on the thread that ran them.
             drop(runtime);
-            let _ = ends.send(());
+            let _ = ended_tx.send(());
         });
         let id = thread.expect("failed to spawn a thread").thread().id();
-        locked(&self.own).push(id);
+        locked(&self.thread_ids).push(id);
         workers.push(Worker { name, runtime: handle, quit, ended, id });
         (workers.len() - 1) as ThreadId
     }
 
-    pub(super) fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId {
+    pub(super) fn spawn(
+        &self,
+        thread: ThreadId,
+        task_name: &'static str,
+        task: BoxFuture,
+    ) -> TaskId {
         let id = self.next_task.fetch_add(1, Ordering::Relaxed);
         let runtime = match locked(&self.workers).as_ref() {
             Some(workers) => workers[thread as usize].runtime.clone(),
             None => return id,
         };
-        let (ends, ended) = oneshot::channel();
-        let leaves = Leaves { tasks: self.tasks.clone(), id, _ended: ends };
+        let (ended_tx, ended) = oneshot::channel();
+        let guard = TaskGuard { tasks: self.tasks.clone(), id, _ended: ended_tx };
         // Register the task before starting it, because it may end before `spawn` returns.
-        locked(&self.tasks).insert(id, Entry { abort: None, ended: Some(ended) });
+        locked(&self.tasks).insert(id, TaskEntry { abort: None, ended: Some(ended) });
         let panics = self.panics.clone();
         let stop = self.stop.clone();
         let running = runtime.spawn(async move {
-            let _leaves = leaves;
-            if let Some(message) = contained(task).await {
-                tracing::error!(target: "wavetank", task = what, "a task panicked: {message}");
-                locked(&panics).push(format!("{what}: {message}"));
+            let _guard = guard;
+            if let Some(message) = catch_panic(task).await {
+                tracing::error!(target: "wavetank", task = task_name, "a task panicked: {message}");
+                locked(&panics).push(format!("{task_name}: {message}"));
                 stop.send_replace(true);
             }
         });
@@ -146,10 +151,10 @@ impl Threads {
         }
     }
 
-    pub(super) fn join(&self, task: TaskId) -> Step {
+    pub(super) fn join(&self, task: TaskId) -> OpStatus {
         let ended = locked(&self.tasks).get_mut(&task).and_then(|entry| entry.ended.take());
-        let Some(ended) = ended else { return Step::Ready(Ok(Done::Unit)) };
-        Step::Running(Box::pin(async move {
+        let Some(ended) = ended else { return OpStatus::Ready(Ok(Done::Unit)) };
+        OpStatus::Running(Box::pin(async move {
             // Nothing is ever sent: the sender is dropped with the task.
             let _ = ended.await;
             Ok(Done::Unit)
@@ -157,22 +162,22 @@ impl Threads {
     }
 
     /// Drops all tasks. Waits at most `timeout` for jobs that are occupying a thread.
-    pub(super) fn end(&self, patience: Option<Duration>) {
+    pub(super) fn shutdown(&self, timeout: Option<Duration>) {
         let workers = locked(&self.workers).take().unwrap_or_default();
         for worker in &workers {
             worker.quit.notify_one();
         }
-        let Some(patience) = patience else { return };
-        let deadline = Instant::now() + patience;
+        let Some(timeout) = timeout else { return };
+        let deadline = Instant::now() + timeout;
         for worker in workers.iter().filter(|w| w.id != std::thread::current().id()) {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let _ = worker.ended.recv_timeout(left);
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let _ = worker.ended.recv_timeout(remaining);
         }
     }
 }
 
 /// Runs a task to completion. Returns the panic message if it panicked.
-async fn contained(mut task: BoxFuture) -> Option<String> {
+async fn catch_panic(mut task: BoxFuture) -> Option<String> {
     std::future::poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
         Ok(poll) => poll.map(|()| None),
         Err(payload) => {

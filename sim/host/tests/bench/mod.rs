@@ -4,7 +4,7 @@
 //!
 //! A test can wrap the real backend with a `BackendWrapper`.
 
-mod way;
+mod relay;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,20 +13,20 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc};
 use std::time::Duration;
 
 use host::backend::Backend;
-use host::conformance::{Bench, BoxFuture, Case, Outcome, Way};
+use host::conformance::{Bench, BoxFuture, Case, Outcome, PartitionableLink};
 use host::real::Machine;
 use host::{Addr, Host};
 
 /// Wraps a machine's backend in another backend.
-pub type Dress = Arc<dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync>;
+pub type BackendWrapper = Arc<dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync>;
 
 /// Whether `Bench::reboot` really reboots the host.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reboots {
+pub enum RebootMode {
     /// Ends the old boot and starts a new one.
     Real,
     /// Does nothing, so the old boot keeps running.
-    Pretended,
+    Ignored,
 }
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -44,14 +44,14 @@ pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
 pub struct RealBench {
     net: u32,
     root: PathBuf,
-    dress: Dress,
-    reboots: Reboots,
+    wrapper: BackendWrapper,
+    reboot_mode: RebootMode,
     machines: Mutex<BTreeMap<String, (Machine, Host)>>,
 }
 
 impl RealBench {
     /// Boots `n1` and `n2` with empty data directories.
-    pub fn start(dress: Dress, reboots: Reboots) -> Arc<RealBench> {
+    pub fn start(wrapper: BackendWrapper, reboot_mode: RebootMode) -> Arc<RealBench> {
         let number = NEXT.fetch_add(1, Ordering::SeqCst);
         let name = format!("wavetank-bench-{}-{number}", std::process::id());
         let root = std::env::temp_dir().join(name);
@@ -59,7 +59,7 @@ impl RealBench {
         // Use 15 bits of the pid and 7 bits of the bench number, because several test processes may
         // run concurrently.
         let net = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
-        let bench = RealBench { net, root, dress, reboots, machines: Mutex::default() };
+        let bench = RealBench { net, root, wrapper, reboot_mode, machines: Mutex::default() };
         for name in ["n1", "n2"] {
             let booted = bench.boot(name);
             bench.machines.lock().unwrap().insert(name.to_string(), booted);
@@ -69,18 +69,18 @@ impl RealBench {
 
     fn boot(&self, name: &str) -> (Machine, Host) {
         // All machines share the `common` directory.
-        for folder in [self.root.join("common"), self.root.join(name)] {
-            std::fs::create_dir_all(folder).unwrap();
+        for dir in [self.root.join("common"), self.root.join(name)] {
+            std::fs::create_dir_all(dir).unwrap();
         }
         let _ = std::os::unix::fs::symlink("../common", self.root.join(name).join("common"));
         let machine =
             Machine::builder(name, self.root.join(name)).start().expect("the machine starts");
-        let host = Host::new((self.dress)(machine.backend()));
+        let host = Host::new((self.wrapper)(machine.backend()));
         (machine, host)
     }
 
     /// Shuts down both machines and removes their directories. Must not be called from a task.
-    fn end(&self) {
+    fn shutdown(&self) {
         let machines = std::mem::take(&mut *self.machines.lock().unwrap());
         for (_, (machine, _)) in machines {
             machine.shutdown();
@@ -97,9 +97,9 @@ impl RealBench {
 
 /// The [`Bench`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
 /// the bench.
-pub struct Shared(pub Arc<RealBench>);
+pub struct SharedBench(pub Arc<RealBench>);
 
-impl Bench for Shared {
+impl Bench for SharedBench {
     fn host(&self, name: &str) -> Host {
         self.0.machines.lock().unwrap()[name].1.clone()
     }
@@ -113,14 +113,14 @@ impl Bench for Shared {
         self.addr("n2", 1)
     }
 
-    fn way(&self, port: u16) -> Option<Arc<dyn Way>> {
+    fn way(&self, port: u16) -> Option<Arc<dyn PartitionableLink>> {
         // The relay listens on `n1`'s address, so that `n2`'s address stays free for the case's
         // listener.
-        Some(way::Relay::start(self.addr("n1", port), self.addr("n2", port)))
+        Some(relay::Relay::start(self.addr("n1", port), self.addr("n2", port)))
     }
 
     fn reboot(&self, name: &str) -> BoxFuture<Host> {
-        if self.0.reboots == Reboots::Pretended {
+        if self.0.reboot_mode == RebootMode::Ignored {
             return Box::pin(std::future::ready(self.host(name)));
         }
         let bench = self.0.clone();
@@ -145,11 +145,11 @@ impl Bench for Shared {
 }
 
 /// Runs one case in a task on `n1`.
-pub fn run(case: &Case, dress: Dress, reboots: Reboots) -> Outcome {
+pub fn run(case: &Case, wrapper: BackendWrapper, reboot_mode: RebootMode) -> Outcome {
     let _running = RUNNING.read().unwrap_or_else(PoisonError::into_inner);
-    let bench = RealBench::start(dress, reboots);
+    let bench = RealBench::start(wrapper, reboot_mode);
     let (tx, rx) = mpsc::channel();
-    let outcome = case.run(Arc::new(Shared(bench.clone())));
+    let outcome = case.run(Arc::new(SharedBench(bench.clone())));
     let main = bench.machines.lock().unwrap()["n1"].1.thread("main");
     main.spawn("case", async move {
         let _ = tx.send(outcome.await);
@@ -159,6 +159,6 @@ pub fn run(case: &Case, dress: Dress, reboots: Reboots) -> Outcome {
         Err(mpsc::RecvTimeoutError::Timeout) => Err("the case timed out".to_string()),
         Err(mpsc::RecvTimeoutError::Disconnected) => Err("the case panicked".to_string()),
     };
-    bench.end();
+    bench.shutdown();
     outcome
 }

@@ -4,7 +4,7 @@
 
 use super::edn::{items, word};
 use super::options::Model;
-use super::view::{Case, Fate, Outcome, View};
+use super::view::{Case, Outcome, View, WriteStatus};
 use crate::datum::Datum;
 use crate::history::Status;
 
@@ -72,11 +72,13 @@ pub(crate) fn count(case: &Case<'_>, outcome: &Outcome) -> Result<Counts, String
         }
         let view = View::of(n, call, case.tupled, i64::MAX)?;
         counts.writes_acknowledged += u64::from(writes(&view));
-        counts.reads += u64::from(reads(case, &view) && (call.last || !case.durable()));
-        match outcome.fates.get(&n) {
-            Some(Fate::ReadBack) => counts.writes_read_back += 1,
-            Some(Fate::Lost) => counts.writes_lost += 1,
-            Some(Fate::Unread) => counts.first_unread = counts.first_unread.or(call.id.as_i64()),
+        counts.reads += u64::from(reads(case, &view) && (call.is_final || !case.durable()));
+        match outcome.write_statuses.get(&n) {
+            Some(WriteStatus::ReadBack) => counts.writes_read_back += 1,
+            Some(WriteStatus::Lost) => counts.writes_lost += 1,
+            Some(WriteStatus::Unread) => {
+                counts.first_unread = counts.first_unread.or(call.id.as_i64())
+            }
             None => {}
         }
     }

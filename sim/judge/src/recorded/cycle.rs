@@ -103,7 +103,7 @@ fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
 
 /// Returns the edges of a shortest cycle whose first edge satisfies `first` and whose other edges
 /// satisfy `then`.
-fn smallest(
+fn shortest_cycle(
     nodes: usize,
     arcs: Vec<Arc>,
     first: impl Fn(usize) -> bool,
@@ -116,14 +116,14 @@ fn smallest(
     // For each node: the last search round that reached it, its predecessor, and the edge taken.
     let mut reached = vec![(usize::MAX, 0, 0); nodes];
     for (round, (goal, start, edge)) in arcs.iter().filter(|arc| first(arc.2)).enumerate() {
-        let most = best.as_ref().map_or(usize::MAX, Vec::len);
-        if most == 2 || work == 0 {
+        let best_len = best.as_ref().map_or(usize::MAX, Vec::len);
+        if best_len == 2 || work == 0 {
             break;
         }
         reached[*start] = (round, *goal, *edge);
         let mut next = VecDeque::from([(*start, 1)]);
         while let Some((node, len)) = next.pop_front() {
-            if len + 1 >= most || reached[*goal].0 == round {
+            if len + 1 >= best_len || reached[*goal].0 == round {
                 break;
             }
             work = work.saturating_sub(1 + graph.out(node).len());
@@ -162,29 +162,29 @@ pub(crate) fn forbidden<'a>(
         if arcs.is_empty() || !found.is_empty() {
             break;
         }
-        let up_to = |most: Kind| -> Vec<Arc> {
-            let fits = |kind: Kind| if kind == Kind::Rt { timed } else { kind <= most };
+        let up_to = |max_kind: Kind| -> Vec<Arc> {
+            let fits = |kind: Kind| if kind == Kind::Rt { timed } else { kind <= max_kind };
             arcs.iter().copied().filter(|arc| fits(kind(arc.2))).collect()
         };
         let mut cycles = vec![
-            smallest(nodes, up_to(Kind::Ww), any, any),
-            smallest(nodes, up_to(Kind::Wr), |edge| kind(edge) == Kind::Wr, any),
+            shortest_cycle(nodes, up_to(Kind::Ww), any, any),
+            shortest_cycle(nodes, up_to(Kind::Wr), |edge| kind(edge) == Kind::Wr, any),
         ];
         if level != Consistency::ReadCommitted {
-            cycles.push(smallest(nodes, up_to(Kind::Rw), rw, |edge| !rw(edge)));
+            cycles.push(shortest_cycle(nodes, up_to(Kind::Rw), rw, |edge| !rw(edge)));
             // Each node has a copy that `rw` edges enter but never leave, which rules out adjacent
             // `rw` edges.
             let twins = up_to(Kind::Rw).into_iter().flat_map(|(from, to, edge)| match rw(edge) {
                 true => [Some((from, nodes + to, edge)), None],
                 false => [Some((from, to, edge)), Some((nodes + from, to, edge))],
             });
-            cycles.push(smallest(2 * nodes, twins.flatten().collect(), rw, any));
+            cycles.push(shortest_cycle(2 * nodes, twins.flatten().collect(), rw, any));
         }
         if matches!(level, Consistency::Serializable | Consistency::Linearizable) {
-            cycles.push(smallest(nodes, up_to(Kind::Rw), rw, any));
+            cycles.push(shortest_cycle(nodes, up_to(Kind::Rw), rw, any));
         }
         for cycle in cycles.into_iter().flatten() {
-            let cycle = joined(cycle.into_iter().map(|edge| edges[edge]));
+            let cycle = merge_realtime_edges(cycle.into_iter().map(|edge| edges[edge]));
             let name = name(&cycle);
             if found.iter().all(|(known, _)| *known != name) {
                 found.push((name, cycle));
@@ -195,7 +195,7 @@ pub(crate) fn forbidden<'a>(
 }
 
 /// Merges consecutive real-time edges, since real-time order is transitive.
-fn joined<'a>(edges: impl Iterator<Item = Edge<'a>>) -> Vec<Edge<'a>> {
+fn merge_realtime_edges<'a>(edges: impl Iterator<Item = Edge<'a>>) -> Vec<Edge<'a>> {
     let mut cycle: Vec<Edge<'a>> = edges.collect();
     let first = cycle.iter().position(|edge| edge.kind != Kind::Rt).unwrap_or(0);
     cycle.rotate_left(first);

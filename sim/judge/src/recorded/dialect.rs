@@ -45,7 +45,7 @@ impl Sniffer {
         if inside.starts_with('"') && line.contains("\"ops\"") {
             return Some(Dialect::Jsonl);
         }
-        if logged(line).is_some() {
+        if parse_log_event(line).is_some() {
             return Some(Dialect::Log);
         }
         if inside.starts_with(':') && !self.prose {
@@ -69,7 +69,7 @@ impl Sniffer {
 }
 
 /// An event parsed from a log line.
-pub(crate) struct Logged<'a> {
+pub(crate) struct LogEvent<'a> {
     pub process: &'a str,
     pub kind: &'a str,
     pub f: &'a str,
@@ -77,29 +77,29 @@ pub(crate) struct Logged<'a> {
     pub rest: &'a str,
 }
 
-fn next(text: &str) -> (&str, &str) {
+fn next_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
 
 /// Parses the event in a log line, if there is one.
-pub(crate) fn logged(line: &str) -> Option<Logged<'_>> {
+pub(crate) fn parse_log_event(line: &str) -> Option<LogEvent<'_>> {
     let number = |word: &str| word.parse::<i64>().is_ok();
     let mut before = ["", "", ""];
     let mut rest = line;
     // No logger's prefix is longer than this many words.
     for _ in 0..16 {
-        let (word, after) = next(rest);
+        let (word, after) = next_word(rest);
         if let ":invoke" | ":ok" | ":fail" | ":info" = word {
-            let led = match before {
+            let valid_prefix = match before {
                 [logger, "-", _] => logger.starts_with("jepsen."),
                 ["", index, _] if index.is_empty() || number(index) => true,
                 [_, logger, _] => logger.starts_with("jepsen."),
             };
             let process = before[2];
-            let (f, rest) = next(after);
-            let event = Logged { process, kind: &word[1..], f: f.trim_start_matches(':'), rest };
-            return (led && (number(process) || process == ":nemesis")).then_some(event);
+            let (f, rest) = next_word(after);
+            let event = LogEvent { process, kind: &word[1..], f: f.trim_start_matches(':'), rest };
+            return (valid_prefix && (number(process) || process == ":nemesis")).then_some(event);
         }
         (before, rest) = ([before[1], before[2], word], after);
     }

@@ -12,12 +12,12 @@ use crate::datum::Datum;
 /// How deep forms may nest.
 const DEPTH: usize = 64;
 /// The maximum number of forms in the input.
-const FORMS: u64 = 50_000_000;
+const MAX_FORMS: u64 = 50_000_000;
 
 /// A collection that is not closed yet.
-struct Open {
+struct OpenCollection {
     /// `(`, `[`, `{`, or `#` for a set.
-    by: char,
+    delimiter: char,
     items: Vec<Datum>,
     /// The number of upcoming forms to discard because of `#_`.
     dropped: usize,
@@ -26,7 +26,7 @@ struct Open {
 /// The parser state carried between lines.
 #[derive(Default)]
 pub(crate) struct Parser {
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     /// An unterminated string that continues on the next line.
     text: Option<String>,
     dropped: usize,
@@ -72,7 +72,7 @@ impl Parser {
     }
 
     /// Whether every collection and string has been closed.
-    pub(crate) fn whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.open.is_empty() && self.text.is_none()
     }
 
@@ -144,15 +144,17 @@ impl Parser {
             return Err(format!("nested more than {DEPTH} levels deep"));
         }
         self.closed = false;
-        self.open.push(Open { by, items: Vec::new(), dropped: 0 });
+        self.open.push(OpenCollection { delimiter: by, items: Vec::new(), dropped: 0 });
         Ok(())
     }
 
     fn end(&mut self, with: char) -> Result<(), String> {
-        let fits =
-            |open: &Open| matches!((open.by, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'));
+        let fits = |open: &OpenCollection| {
+            matches!((open.delimiter, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'))
+        };
         let open = self.open.pop().filter(fits);
-        let Open { by, mut items, .. } = open.ok_or_else(|| format!("unmatched `{with}`"))?;
+        let OpenCollection { delimiter: by, mut items, .. } =
+            open.ok_or_else(|| format!("unmatched `{with}`"))?;
         if by == '{' {
             if items.len() % 2 == 1 {
                 return Err("a map has a key without a value".to_string());
@@ -173,10 +175,11 @@ impl Parser {
 
     fn form(&mut self, form: Datum, map: bool) -> Result<(), String> {
         self.forms += 1;
-        if self.forms > FORMS {
-            return Err(format!("more than {FORMS} values"));
+        if self.forms > MAX_FORMS {
+            return Err(format!("more than {MAX_FORMS} values"));
         }
-        let listed = matches!(self.open[..], [Open { by: '(' | '[', .. }]) && self.dropped == 0;
+        let listed = matches!(self.open[..], [OpenCollection { delimiter: '(' | '[', .. }])
+            && self.dropped == 0;
         match self.open.last_mut() {
             Some(open) if open.dropped > 0 => open.dropped -= 1,
             Some(open) if self.single || !listed => open.items.push(form),
@@ -221,11 +224,11 @@ pub(crate) fn pair(form: &Datum) -> Option<(&Datum, &Datum)> {
 }
 
 /// Formats a form as EDN.
-pub(crate) fn spelled(form: &Datum) -> String {
+pub(crate) fn to_edn(form: &Datum) -> String {
     match form {
         Datum::Absent => "nil".to_string(),
         Datum::List(items) => {
-            format!("[{}]", items.iter().map(spelled).collect::<Vec<_>>().join(" "))
+            format!("[{}]", items.iter().map(to_edn).collect::<Vec<_>>().join(" "))
         }
         other => other.to_string(),
     }
@@ -237,9 +240,9 @@ pub fn brief(form: &Datum) -> String {
     let all = items(form);
     let text = match all.len().checked_sub(6) {
         Some(hidden @ 2..) => {
-            format!("[.. {}", &spelled(&Datum::List(all[hidden..].to_vec()))[1..])
+            format!("[.. {}", &to_edn(&Datum::List(all[hidden..].to_vec()))[1..])
         }
-        _ => spelled(form),
+        _ => to_edn(form),
     };
     super::picture::tame(&text, 48)
 }

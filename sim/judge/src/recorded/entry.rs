@@ -2,7 +2,7 @@
 //! and printed as one line of EDN. Both syntaxes go through the same field extraction, so an event means the
 //! same in either.
 
-use super::edn::{Parser, brief, items, pair, spelled, word};
+use super::edn::{Parser, brief, items, pair, to_edn, word};
 use super::picture::tame;
 use super::{json, print};
 use crate::datum::Datum;
@@ -143,7 +143,7 @@ fn one_map(line: &str) -> Result<Datum, String> {
     let mut parser = Parser::default();
     let maps = parser.line(line).map_err(|why| format!("not JSON or EDN: {why}; {EXPECTED}"))?;
     match <[Datum; 1]>::try_from(maps) {
-        Ok([map]) if parser.whole() && line.starts_with(['{', '#']) => Ok(map),
+        Ok([map]) if parser.is_complete() && line.starts_with(['{', '#']) => Ok(map),
         _ => Err(format!("`{}` is not an operation; {EXPECTED}", tame(line, 48))),
     }
 }
@@ -179,7 +179,7 @@ impl Fields {
         }
         let kind = self.take("type");
         let kind = kind.ok_or("an operation without `:type`; expected invoke, ok, fail or info")?;
-        let kind = name(&kind).map_or_else(|| Kind::named(&spelled(&kind)), Kind::named)?;
+        let kind = name(&kind).map_or_else(|| Kind::named(&to_edn(&kind)), Kind::named)?;
         let f = if self.has("f") {
             let f = self.take("f").unwrap_or(Datum::Absent);
             let wrong = || format!("`f` is {}; expected a name, such as `read`", brief(&f));
@@ -190,13 +190,13 @@ impl Fields {
         let mut entry = Entry::new(kind, &f);
         entry.process = process.map(|process| match process {
             Datum::Text(name) => name,
-            other => spelled(&other),
+            other => to_edn(&other),
         });
         entry.key = self.take("key");
         entry.value = self.take("value").unwrap_or(Datum::Absent);
         name_micro_operations(&f, &mut entry.value);
         entry.index = self.take("index").as_ref().and_then(integer);
-        entry.time_ns = self.take("time").and_then(|time| spelled(&time).parse().ok());
+        entry.time_ns = self.take("time").and_then(|time| to_edn(&time).parse().ok());
         let is_final = self.take("final?").or_else(|| self.take("final"));
         entry.is_final = is_final == Some(Datum::Bool(true));
         entry.after = self.take("after").as_ref().and_then(integer);

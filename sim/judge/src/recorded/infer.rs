@@ -35,30 +35,30 @@ pub(crate) fn tupled(calls: &[Call]) -> bool {
 }
 
 /// Returns an operation's value without its key.
-pub(crate) fn bare(value: &Datum, tupled: bool) -> &Datum {
+pub(crate) fn without_key(value: &Datum, tupled: bool) -> &Datum {
     pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
 }
 
 /// Infers the model of `calls`. Rejects a workload that no model covers completely.
 pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Model, String> {
     let model = closest(calls, tupled)?;
-    let has_steps = |call: &Call| steps(bare(&call.input, tupled)).next().is_some();
+    let has_steps = |call: &Call| steps(without_key(&call.input, tupled)).next().is_some();
     let transactional =
         matches!(model, Model::MultiRegister | Model::ListAppend | Model::RwRegister);
     let known =
         |call: &&Call| names(model).contains(&call.f.as_str()) || transactional && has_steps(call);
     if let Some(call) = calls.iter().find(|call| !known(call)) {
-        return Err(call.wrong(&format!(
+        return Err(call.invalid_op_error(&format!(
             "no model for this workload; the closest is {}, which supports {}; `judge --help` \
              lists all models",
             model.word(),
             names(model).join(", ")
         )));
     }
-    let collection = |call: &&Call| matches!(bare(&call.output, tupled), Datum::List(_));
+    let collection = |call: &&Call| matches!(without_key(&call.output, tupled), Datum::List(_));
     let only_reads = model == Model::Register && calls.iter().all(|call| call.f == "read");
     match calls.iter().find(collection).filter(|_| only_reads && !has_init) {
-        Some(call) => Err(call.wrong(
+        Some(call) => Err(call.invalid_op_error(
             "no model for this workload, which only reads collections; name one with `--model`",
         )),
         None => Ok(model),
@@ -88,11 +88,11 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
     let names: BTreeSet<&str> = calls.iter().map(|call| call.f.as_str()).collect();
     let any = |some: &[&str]| some.iter().any(|name| names.contains(name));
     let values = || calls.iter().flat_map(|call| [&call.input, &call.output]);
-    let mut steps = values().flat_map(|value| steps(bare(value, tupled))).peekable();
+    let mut steps = values().flat_map(|value| steps(without_key(value, tupled))).peekable();
     Ok(if any(&["send", "poll", "assign", "subscribe"]) {
         Model::Kafka
     } else if any(&["txn"]) || steps.peek().is_some() {
-        let telling = |(f, value): (&str, &Datum)| match (f, value) {
+        let implied_model = |(f, value): (&str, &Datum)| match (f, value) {
             ("append", _) => Some(Model::ListAppend),
             ("w", _) => Some(Model::RwRegister),
             ("read" | "write", _) => Some(Model::MultiRegister),
@@ -100,9 +100,9 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
             _ => None,
         };
         let lists = |(_, value): (&str, &Datum)| matches!(value, Datum::List(_));
-        let mut read = values().flat_map(|value| self::steps(bare(value, tupled)));
+        let mut read = values().flat_map(|value| self::steps(without_key(value, tupled)));
         let by_reads = || if read.any(lists) { Model::ListAppend } else { Model::RwRegister };
-        steps.find_map(telling).unwrap_or_else(by_reads)
+        steps.find_map(implied_model).unwrap_or_else(by_reads)
     } else if any(&["enqueue", "dequeue", "drain"]) {
         Model::Queue
     } else if any(&["acquire", "release"]) {
@@ -110,7 +110,7 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
     } else if any(&["get", "put", "delete", "range", "scan"]) {
         Model::Kv
     } else if any(&["add", "broadcast"]) {
-        added(calls, tupled)
+        set_or_counter(calls, tupled)
     } else if any(&["append"]) {
         Model::Log
     } else if any(&["cas"]) {
@@ -127,11 +127,11 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
 
 /// Chooses between set and counter. Reads of a set return a collection, and reads of a counter
 /// return a number. Without read results, adding the same number twice implies a counter.
-fn added(calls: &[Call], tupled: bool) -> Model {
+fn set_or_counter(calls: &[Call], tupled: bool) -> Model {
     let (reads, adds): (Vec<&Call>, Vec<&Call>) = calls.iter().partition(|call| call.f == "read");
-    let mut found = reads.iter().map(|call| bare(&call.output, tupled));
+    let mut found = reads.iter().map(|call| without_key(&call.output, tupled));
     let distinct: BTreeSet<&Datum> = adds.iter().map(|call| &call.input).collect();
-    let numbers = adds.iter().all(|call| matches!(bare(&call.input, tupled), Datum::Int(_)));
+    let numbers = adds.iter().all(|call| matches!(without_key(&call.input, tupled), Datum::Int(_)));
     match found.find(|value| **value != Datum::Absent) {
         Some(Datum::Int(_)) => Model::Counter,
         None if numbers && distinct.len() < adds.len() => Model::Counter,
@@ -144,8 +144,8 @@ fn added(calls: &[Call], tupled: bool) -> Model {
 pub(crate) fn begins_empty(calls: &[Call], tupled: bool) -> bool {
     let empty = Datum::Text(String::new());
     let gets = calls.iter().filter(|call| call.f == "get" && call.status == Status::Ok);
-    let found = |value: &Datum| gets.clone().any(|call| bare(&call.output, tupled) == value);
-    let knows_absence =
+    let found = |value: &Datum| gets.clone().any(|call| without_key(&call.output, tupled) == value);
+    let implies_absence =
         calls.iter().any(|call| matches!(call.f.as_str(), "cas" | "delete" | "read"));
-    !knows_absence && found(&empty) && !found(&Datum::Absent)
+    !implies_absence && found(&empty) && !found(&Datum::Absent)
 }

@@ -109,7 +109,7 @@ impl Splitter {
     }
 
     /// Whether every object and array has ended.
-    pub(crate) fn whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.nesting.braces == 0 && !self.in_array
     }
 }

@@ -13,7 +13,7 @@ use super::report::Report;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::judgement::{Content, History};
-use crate::line::{id, nil_is_absent, ops, raw, readable};
+use crate::line::{check_format, id, nil_is_absent, ops, raw};
 
 /// A parsed JSONL line.
 #[derive(Debug)]
@@ -44,9 +44,11 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     };
     let Ok(Value::Object(line)) = serde_json::from_str(text) else { return Err(why) };
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
-    let wide = |op: &Value| op["f"] == "range" || op["f"] == "delete";
+    let is_range_or_delete = |op: &Value| op["f"] == "range" || op["f"] == "delete";
     let model = match named.map(|(_, model)| *model) {
-        Some(Model::Kv) if ops(&line).is_ok_and(|ops| ops.iter().any(wide)) => Model::Kv,
+        Some(Model::Kv) if ops(&line).is_ok_and(|ops| ops.iter().any(is_range_or_delete)) => {
+            Model::Kv
+        }
         Some(Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Kafka) => {
             return Err(why);
         }
@@ -58,7 +60,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
         }
         None => return Err(why),
     };
-    readable(&line)?;
+    check_format(&line)?;
     let mut recording = recording(&line)?;
     let init = match line.get("init") {
         Some(Value::Object(keys)) => {
@@ -66,7 +68,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
                 // JSON object keys are always strings, so a numeric key appears as one.
                 let number = key.parse().ok().map(Datum::Int);
                 let text = Datum::Text(key.clone());
-                let key = number.filter(|_| !names(&recording, &text)).unwrap_or(text);
+                let key = number.filter(|_| !keys_have_type_of(&recording, &text)).unwrap_or(text);
                 recording.inits.insert(key, Datum::of(value));
             }
             Datum::Absent
@@ -91,7 +93,7 @@ fn any_succeeded(history: &History) -> bool {
 }
 
 /// Whether the recording's keys have the same type as `like`.
-fn names(recording: &Recording, like: &Datum) -> bool {
+fn keys_have_type_of(recording: &Recording, like: &Datum) -> bool {
     use super::edn::items;
     let key = recording.calls.iter().find_map(|call| match call.f.as_str() {
         "txn" => items(items(&call.input).first()?).get(1),
@@ -120,7 +122,7 @@ fn recording(line: &Map<String, Value>) -> Result<Recording, String> {
             call: op.call,
             ret: op.ret,
             status: op.status,
-            last: false,
+            is_final: false,
             index: None,
             after: None,
         });

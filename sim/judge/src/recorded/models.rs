@@ -49,22 +49,22 @@ pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
 }
 
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
-pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
+pub(crate) fn describe_check(case: &Case<'_>) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
     let model = case.model;
     let level = case.options.consistency;
-    let begun = case.init != Datum::Absent || !case.recording.inits.is_empty();
+    let has_init = case.init != Datum::Absent || !case.recording.inits.is_empty();
     let empty = matches!(
         model,
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
-    if begun && empty && case.init != Datum::List(Vec::new()) {
+    if has_init && empty && case.init != Datum::List(Vec::new()) {
         return Err(format!(
             "the {} model takes no initial value; it always starts empty",
             model.word()
         ));
     }
-    let less = match (model, level) {
+    let description = match (model, level) {
         (Model::Mutex, Some(Durable)) => {
             "a lock has nothing to read back; not checked: mutual exclusion"
         }
@@ -72,7 +72,7 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
             "the final reads reflect every acknowledged write; not checked: other reads"
         }
         (Model::ListAppend | Model::RwRegister, level) if level != Some(Eventual) => {
-            return Ok((false, txn::promise(case)));
+            return Ok((false, txn::describe_checks(case)));
         }
         (Model::Set, None | Some(Eventual)) => {
             "no elements are lost or unexpected; not checked: stale reads"
@@ -106,5 +106,5 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
             ));
         }
     };
-    Ok((false, less.to_string()))
+    Ok((false, description.to_string()))
 }

@@ -53,7 +53,7 @@ impl Model {
 
     /// The model's name.
     pub fn word(self) -> &'static str {
-        named(Model::ALL, self)
+        name_of(Model::ALL, self)
     }
 }
 
@@ -89,11 +89,11 @@ impl Consistency {
 
     /// The level's name.
     pub fn word(self) -> &'static str {
-        named(Consistency::ALL, self)
+        name_of(Consistency::ALL, self)
     }
 }
 
-fn named<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str {
+fn name_of<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str {
     all.iter().find(|(_, each)| *each == one).map_or("", |(word, _)| word)
 }
 

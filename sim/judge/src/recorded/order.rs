@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::view::{NO_ORDER, Outcome, View};
 use crate::datum::{Datum, State, mix};
-use crate::tried::Tried;
+use crate::tried::VisitedSet;
 
 /// The cost of a step, in visits to entries of the event list.
-const STEP: u64 = 40;
+const STEP_COST: u64 = 40;
 
 /// A condition on the map, or a change to it, within an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,15 +37,15 @@ pub(crate) struct Task<'a> {
     pub steps: Vec<Step>,
     /// For an enqueue, the interval in which its value is dequeued. A value dequeued later cannot
     /// be enqueued first.
-    pub leaves: (i64, i64),
+    pub dequeue_interval: (i64, i64),
 }
 
 impl<'a> Task<'a> {
     pub(crate) fn new(view: &View<'a>, steps: Vec<Step>) -> Task<'a> {
-        Task { view: *view, steps, leaves: (i64::MIN, i64::MAX) }
+        Task { view: *view, steps, dequeue_interval: (i64::MIN, i64::MAX) }
     }
 
-    fn only_looks(&self) -> bool {
+    fn is_read_only(&self) -> bool {
         self.steps
             .iter()
             .all(|step| matches!(step, Step::Is(..) | Step::IsNot(..) | Step::Range(..)))
@@ -53,7 +53,7 @@ impl<'a> Task<'a> {
 }
 
 /// The model state, with an undo log.
-struct Map<'a> {
+struct UndoableMap<'a> {
     entries: BTreeMap<Datum, Datum>,
     /// The value of keys without an entry.
     init: &'a Datum,
@@ -62,18 +62,18 @@ struct Map<'a> {
     cost: u64,
 }
 
-impl Map<'_> {
+impl UndoableMap<'_> {
     fn get(&self, key: &Datum) -> &Datum {
         self.entries.get(key).unwrap_or(self.init)
     }
 
     fn put(&mut self, key: Datum, value: Datum) {
-        let named = State::of(&key).hash;
-        let share = |value: &Datum| {
+        let key_hash = State::of(&key).hash;
+        let entry_hash = |value: &Datum| {
             let hash = State::of(value).hash;
-            mix(mix(named, hash as u64), (hash >> 64) as u64)
+            mix(mix(key_hash, hash as u64), (hash >> 64) as u64)
         };
-        let hash = self.hash ^ share(self.get(&key)) ^ share(&value);
+        let hash = self.hash ^ entry_hash(self.get(&key)) ^ entry_hash(&value);
         let old = match value == *self.init {
             true => self.entries.remove(&key),
             false => self.entries.insert(key.clone(), value),
@@ -81,7 +81,7 @@ impl Map<'_> {
         self.undo.push((key, old, std::mem::replace(&mut self.hash, hash)));
     }
 
-    fn back(&mut self, to: usize) {
+    fn roll_back(&mut self, to: usize) {
         for (key, old, hash) in self.undo.drain(to..).rev() {
             self.hash = hash;
             match old {
@@ -93,15 +93,15 @@ impl Map<'_> {
 
     /// Applies the step. Returns false if its condition does not hold.
     fn step(&mut self, step: &Step) -> bool {
-        self.cost += STEP;
+        self.cost += STEP_COST;
         match step {
             Step::Is(key, value) => return self.get(key) == value,
             Step::IsNot(key, value) => return self.get(key) != value,
             Step::Range(from, to, found) => {
                 self.cost += found.len() as u64;
                 let within = |(key, _): &(&Datum, &Datum)| *to == Datum::Absent || *key < to;
-                let there = self.entries.range(from..).take_while(within);
-                return there.eq(found.iter().map(|(key, value)| (key, value)));
+                let actual = self.entries.range(from..).take_while(within);
+                return actual.eq(found.iter().map(|(key, value)| (key, value)));
             }
             Step::Put(key, value) => self.put(key.clone(), value.clone()),
             Step::Append(key, item) => self.put(key.clone(), self.get(key).with(item, false)),
@@ -127,20 +127,22 @@ impl Map<'_> {
 
 struct Search<'a> {
     tasks: &'a [Task<'a>],
-    map: Map<'a>,
+    map: UndoableMap<'a>,
     /// The remaining tasks, ordered by call, by return, and by the end of their dequeue interval.
-    left: [BTreeSet<(i64, usize)>; 3],
-    bits: u128,
+    remaining: [BTreeSet<(i64, usize)>; 3],
+    linearized_hash: u128,
 }
 
 impl Search<'_> {
     /// Toggles a task between remaining and linearized.
-    fn flip(&mut self, i: usize) {
+    fn toggle(&mut self, i: usize) {
         let task = &self.tasks[i];
-        self.bits ^= mix(mix(0x000b_1750, i as u64), 1);
-        for (left, at) in
-            self.left.iter_mut().zip([task.view.op.call, task.view.end(), task.leaves.1])
-        {
+        self.linearized_hash ^= mix(mix(0x000b_1750, i as u64), 1);
+        for (left, at) in self.remaining.iter_mut().zip([
+            task.view.op.call,
+            task.view.end(),
+            task.dequeue_interval.1,
+        ]) {
             if at != i64::MAX && !left.remove(&(at, i)) {
                 left.insert((at, i));
             }
@@ -150,31 +152,31 @@ impl Search<'_> {
     /// Returns the tasks that can be linearized before position `ret`, the most promising last.
     fn candidates(&mut self, ret: i64) -> Vec<usize> {
         let tasks = self.tasks;
-        let gone = self.left[2].first().map_or(i64::MAX, |(at, _)| *at);
-        let mut open: Vec<usize> = self.left[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
-        self.map.cost += STEP + 4 * open.len() as u64;
-        open.retain(|i| tasks[*i].leaves.0 <= gone);
+        let first_dequeue_end = self.remaining[2].first().map_or(i64::MAX, |(at, _)| *at);
+        let mut open: Vec<usize> = self.remaining[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
+        self.map.cost += STEP_COST + 4 * open.len() as u64;
+        open.retain(|i| tasks[*i].dequeue_interval.0 <= first_dequeue_end);
         open.sort_by_key(|i| tasks[*i].view.end());
-        let mut changing: Vec<usize> = Vec::new();
+        let mut mutating: Vec<usize> = Vec::new();
         for i in open {
-            if !tasks[i].only_looks() {
-                self.map.cost += changing.len() as u64;
-                if changing.iter().all(|other| tasks[*other].steps != tasks[i].steps) {
-                    changing.push(i);
+            if !tasks[i].is_read_only() {
+                self.map.cost += mutating.len() as u64;
+                if mutating.iter().all(|other| tasks[*other].steps != tasks[i].steps) {
+                    mutating.push(i);
                 }
             } else if tasks[i].steps.iter().all(|step| self.map.step(step)) {
                 return vec![i];
             }
         }
-        changing.reverse();
-        changing
+        mutating.reverse();
+        mutating
     }
 
     /// Returns `None` if a linearization exists, or else the task whose return no order gets past.
     /// Fails if the budget is exhausted.
     fn run(&mut self, budget: u64) -> Result<Option<usize>, ()> {
-        let Some(mut furthest) = self.left[1].first().copied() else { return Ok(None) };
-        let mut tried = Tried::default();
+        let Some(mut furthest) = self.remaining[1].first().copied() else { return Ok(None) };
+        let mut tried = VisitedSet::default();
         // Per node: its remaining candidates, the task that led to it, and the undo log's length
         // before that task.
         let mut path = vec![(self.candidates(furthest.0), None, 0)];
@@ -183,24 +185,24 @@ impl Search<'_> {
                 return Err(());
             }
             let Some(i) = candidates.pop() else {
-                self.map.back(*before);
-                by.iter().for_each(|i| self.flip(*i));
+                self.map.roll_back(*before);
+                by.iter().for_each(|i| self.toggle(*i));
                 path.pop();
                 continue;
             };
             let before = self.map.undo.len();
             if self.tasks[i].steps.iter().all(|step| self.map.step(step)) {
-                self.flip(i);
-                self.map.cost += 2 * STEP;
-                let Some(next) = self.left[1].first().copied() else { return Ok(None) };
-                if tried.add(self.bits ^ self.map.hash) {
+                self.toggle(i);
+                self.map.cost += 2 * STEP_COST;
+                let Some(next) = self.remaining[1].first().copied() else { return Ok(None) };
+                if tried.add(self.linearized_hash ^ self.map.hash) {
                     furthest = furthest.max(next);
                     path.push((self.candidates(next.0), Some(i), before));
                     continue;
                 }
-                self.flip(i);
+                self.toggle(i);
             }
-            self.map.back(before);
+            self.map.roll_back(before);
         }
         Ok(Some(furthest.1))
     }
@@ -217,11 +219,11 @@ fn drop_unseen(tasks: &mut Vec<Task<'_>>) {
             _ => return,
         }
     }
-    let idle = |step: &Step| match step {
+    let unobserved = |step: &Step| match step {
         Step::Put(key, value) => *value != Datum::Absent && !seen.contains(&(key, value)),
         _ => true,
     };
-    let keep = |task: &Task<'_>| task.view.end() != i64::MAX || !task.steps.iter().all(idle);
+    let keep = |task: &Task<'_>| task.view.end() != i64::MAX || !task.steps.iter().all(unobserved);
     let mut keep = tasks.iter().map(keep).collect::<Vec<bool>>().into_iter();
     tasks.retain(|_| keep.next().unwrap_or(true));
 }
@@ -235,15 +237,17 @@ pub(crate) fn check(
     outcome: &mut Outcome,
 ) {
     drop_unseen(&mut tasks);
-    let mut map = Map { entries: BTreeMap::new(), init, hash: 0, undo: Vec::new(), cost: 0 };
+    let mut map =
+        UndoableMap { entries: BTreeMap::new(), init, hash: 0, undo: Vec::new(), cost: 0 };
     entries.iter().for_each(|(key, value)| map.put(key.clone(), value.clone()));
     map.undo.clear();
-    let mut search = Search { tasks: &tasks, map, left: Default::default(), bits: 0 };
-    (0..tasks.len()).for_each(|i| search.flip(i));
+    let mut search =
+        Search { tasks: &tasks, map, remaining: Default::default(), linearized_hash: 0 };
+    (0..tasks.len()).for_each(|i| search.toggle(i));
     match search.run(*budget) {
         Ok(None) => {}
-        Ok(Some(i)) => outcome.add(tasks[i].view.shows("", NO_ORDER.to_string())),
-        Err(()) => outcome.spent = true,
+        Ok(Some(i)) => outcome.add(tasks[i].view.finding("", NO_ORDER.to_string())),
+        Err(()) => outcome.budget_exhausted = true,
     }
     *budget = budget.saturating_sub(search.map.cost);
 }

@@ -27,19 +27,19 @@ pub struct Bar {
 
 /// Escapes terminal control characters in untrusted text and truncates it to one line of
 /// `max_chars` characters.
-pub fn tame(text: &str, most: usize) -> String {
-    let mut tamed = Vec::new();
-    for c in text.chars().take(most.saturating_add(1)) {
+pub fn tame(text: &str, max_chars: usize) -> String {
+    let mut escaped = Vec::new();
+    for c in text.chars().take(max_chars.saturating_add(1)) {
         match c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
-            true => tamed.extend(c.escape_default()),
-            false => tamed.push(c),
+            true => escaped.extend(c.escape_default()),
+            false => escaped.push(c),
         }
     }
-    if tamed.len() > most {
-        tamed.truncate(most.saturating_sub(2));
-        tamed.extend(['.', '.']);
+    if escaped.len() > max_chars {
+        escaped.truncate(max_chars.saturating_sub(2));
+        escaped.extend(['.', '.']);
     }
-    tamed.into_iter().collect()
+    escaped.into_iter().collect()
 }
 
 /// Renders the bars as the lines of a diagram.
@@ -67,7 +67,7 @@ pub fn picture(bars: &[Bar]) -> Vec<String> {
         let (_, failing, text) = &mut lanes[at];
         *failing |= bar.failing;
         text.push_str(&" ".repeat(from - text.chars().count()));
-        text.push_str(&drawn(bar, to.saturating_sub(from + 1)));
+        text.push_str(&render_bar(bar, to.saturating_sub(from + 1)));
     }
     let widest = lanes.iter().map(|lane| tame(lane.0, 16).chars().count()).max().unwrap_or(0);
     let line = |(process, failing, text): (&str, bool, String)| {
@@ -77,11 +77,11 @@ pub fn picture(bars: &[Bar]) -> Vec<String> {
 }
 
 /// Renders a bar with inner width `width`, showing its label if that fits, or else its id.
-fn drawn(bar: &Bar, room: usize) -> String {
+fn render_bar(bar: &Bar, width: usize) -> String {
     let names = [tame(&bar.label, WIDTH), format!("op {}", tame(&bar.id, 16)), tame(&bar.id, 16)];
-    let name = names.into_iter().find(|name| name.chars().count() <= room).unwrap_or_default();
-    let name = if name.chars().count() + 4 <= room { format!(" {name} ") } else { name };
-    let inside = if bar.failing { format!("{name:=^room$}") } else { format!("{name:-^room$}") };
+    let name = names.into_iter().find(|name| name.chars().count() <= width).unwrap_or_default();
+    let name = if name.chars().count() + 4 <= width { format!(" {name} ") } else { name };
+    let inside = if bar.failing { format!("{name:=^width$}") } else { format!("{name:-^width$}") };
     format!("|{inside}{}", if bar.end.is_some() { '|' } else { '>' })
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::dialect::{Dialect, logged};
+use super::dialect::{Dialect, parse_log_event};
 use super::edn::{Parser, brief, items};
 use super::entry::{Entry, Fields, Kind, name_micro_operations};
 use super::json::Splitter;
@@ -20,9 +20,9 @@ use crate::datum::Datum;
 use crate::history::Status;
 
 /// The maximum number of events in a history.
-const EVENTS: usize = 4_000_000;
+const MAX_EVENTS: usize = 4_000_000;
 /// The maximum size of a history's text.
-const BYTES: u64 = 1 << 30;
+const MAX_BYTES: u64 = 1 << 30;
 
 /// An operation, independent of any model.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Call {
     pub ret: Option<i64>,
     pub status: Status,
     /// Whether it is marked `:final?`.
-    pub last: bool,
+    pub is_final: bool,
     /// The `:index` of its invocation.
     pub index: Option<i64>,
     /// The `:index` of the operation that precedes it in program order.
@@ -62,7 +62,7 @@ pub struct Recording {
     lines: u64,
     bytes: u64,
     /// The number of events at the last call to `watch`.
-    pub(crate) watched: usize,
+    pub(crate) events_at_last_watch: usize,
 }
 
 impl Recording {
@@ -79,7 +79,7 @@ impl Recording {
             open: BTreeMap::new(),
             lines: 0,
             bytes: 0,
-            watched: 0,
+            events_at_last_watch: 0,
         }
     }
 
@@ -91,8 +91,8 @@ impl Recording {
     pub fn line(&mut self, line: &str) -> Result<(), String> {
         self.lines += 1;
         self.bytes += line.len() as u64;
-        if self.bytes > BYTES {
-            return Err(format!("the history exceeds the limit of {} GB of text", BYTES >> 30));
+        if self.bytes > MAX_BYTES {
+            return Err(format!("the history exceeds the limit of {} GB of text", MAX_BYTES >> 30));
         }
         if self.dialect == Dialect::Json {
             return self.splitter.line(line)?.into_iter().try_for_each(|map| self.map(map));
@@ -100,15 +100,21 @@ impl Recording {
         if self.dialect != Dialect::Log {
             return self.parser.line(line)?.into_iter().try_for_each(|map| self.map(map));
         }
-        let Some(told) = logged(line).filter(|told| told.process != ":nemesis") else {
+        let Some(log_event) =
+            parse_log_event(line).filter(|log_event| log_event.process != ":nemesis")
+        else {
             return Ok(());
         };
-        let value = match told.kind {
-            "invoke" | "ok" => self.parser.first(told.rest)?.0,
+        let value = match log_event.kind {
+            "invoke" | "ok" => self.parser.first(log_event.rest)?.0,
             _ => Datum::Absent,
         };
-        let process = Some(told.process.to_string());
-        self.event(Entry { process, value, ..Entry::new(Kind::named(told.kind)?, told.f) })
+        let process = Some(log_event.process.to_string());
+        self.event(Entry {
+            process,
+            value,
+            ..Entry::new(Kind::named(log_event.kind)?, log_event.f)
+        })
     }
 
     /// Appends an event, as `line` would for its `Entry::edn`. It counts as one line.
@@ -132,7 +138,7 @@ impl Recording {
 
     /// Whether the input so far is complete, with no unfinished form.
     pub fn whole(&self) -> bool {
-        self.dialect == Dialect::Log || self.parser.whole() && self.splitter.whole()
+        self.dialect == Dialect::Log || self.parser.is_complete() && self.splitter.is_complete()
     }
 
     /// Whether the operations are enclosed in a list that has been closed.
@@ -149,8 +155,8 @@ impl Recording {
         if self.dialect != Dialect::Log {
             event.check_input()?;
         }
-        if self.events.len() == EVENTS {
-            return Err(format!("the history exceeds the limit of {EVENTS} events"));
+        if self.events.len() == MAX_EVENTS {
+            return Err(format!("the history exceeds the limit of {MAX_EVENTS} events"));
         }
         let at = self.events.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
@@ -172,7 +178,7 @@ impl Recording {
         self.open.remove(&event.process);
         let call = &mut self.calls[n];
         (call.ret, call.status) = (Some(at), status);
-        call.last |= event.is_final;
+        call.is_final |= event.is_final;
         if status == Status::Ok {
             call.output = event.value;
         }
@@ -197,7 +203,7 @@ impl Recording {
             call: at,
             ret: None,
             status: Status::Unknown,
-            last: event.is_final,
+            is_final: event.is_final,
             index: event.index,
             after: event.after,
         });
@@ -212,7 +218,7 @@ impl Call {
     }
 
     /// Formats the error for an operation that is invalid in the model.
-    pub(crate) fn wrong(&self, why: &str) -> String {
+    pub(crate) fn invalid_op_error(&self, why: &str) -> String {
         let value = if items(&self.output).is_empty() { &self.input } else { &self.output };
         format!("op {}, `{} {}`: {why}", self.name(), tame(&self.f, 24), brief(value))
     }

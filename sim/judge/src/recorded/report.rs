@@ -25,8 +25,8 @@ use crate::judgement::Ruling;
 const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was checked";
 /// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT` limits
 /// those that overlap it.
-const BEFORE: usize = 4;
-const BESIDE: usize = 12;
+const MAX_PRECEDING: usize = 4;
+const MAX_CONCURRENT: usize = 12;
 
 /// The result of checking a history.
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ impl Recording {
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
     /// any input rate.
     pub fn due(&self) -> bool {
-        2 * self.events() > 3 * self.watched
+        2 * self.events() > 3 * self.events_at_last_watch
     }
 
     /// Returns a report if the history has a violation that no later event can undo.
@@ -105,7 +105,8 @@ impl Recording {
     /// # Errors
     /// The same as for `judge`.
     pub fn watch(&mut self, options: &Options) -> Result<Option<Report>, String> {
-        if std::mem::replace(&mut self.watched, self.events.len()) == self.events.len() {
+        if std::mem::replace(&mut self.events_at_last_watch, self.events.len()) == self.events.len()
+        {
             return Ok(None);
         }
         // Reads alone may be those of a register, a set, a counter or a log.
@@ -128,8 +129,8 @@ impl Recording {
             .map_or_else(|| infer::model(&self.calls, tupled, options.init.is_some()), Ok)?;
         let ranges = self.calls.iter().any(|call| matches!(call.f.as_str(), "range" | "scan"));
         let empty = model == Model::Kv && !ranges && infer::begins_empty(&self.calls, tupled);
-        let usual = if empty { Datum::Text(String::new()) } else { Datum::Absent };
-        let init = options.init.clone().unwrap_or(usual);
+        let default_init = if empty { Datum::Text(String::new()) } else { Datum::Absent };
+        let init = options.init.clone().unwrap_or(default_init);
         Ok(Case { recording: self, options, model, tupled, ranges, init })
     }
 }
@@ -137,23 +138,23 @@ impl Recording {
 impl Case<'_> {
     fn report(&self, ended: bool) -> Result<Report, String> {
         let events = self.recording.events();
-        let (linear, note) = models::promise(self)?;
+        let (linearizable, note) = models::describe_check(self)?;
         let mut outcome = models::check(self, events as i64)?;
         if !self.recording.calls.iter().any(|call| self.succeeded(call)) {
             return Ok(Report::nothing_succeeded(self.model, events));
         }
-        outcome.findings.retain(|finding| ended || finding.lasts);
+        outcome.findings.retain(|finding| ended || finding.is_permanent);
         let mut notes = vec![format!("{}: {note}", self.model.word())];
         notes.extend(outcome.remarks.iter().map(|(what, count)| format!("{what}: {count}")));
         let counts = counts::count(self, &outcome)?;
         let violation = self.violation(outcome.findings)?;
-        let ruling = match (&violation, outcome.unknown || outcome.spent) {
+        let ruling = match (&violation, outcome.unknown || outcome.budget_exhausted) {
             (Some(_), _) => Ruling::Violated,
             (None, true) => Ruling::Unknown,
             (None, false) => Ruling::Linearizable,
         };
         let verdict =
-            if ruling == Ruling::Linearizable && !linear { "valid" } else { ruling.word() };
+            if ruling == Ruling::Linearizable && !linearizable { "valid" } else { ruling.word() };
         Ok(Report { model: self.model, ruling, verdict, notes, events, violation, counts })
     }
 
@@ -167,7 +168,7 @@ impl Case<'_> {
     }
 
     /// Returns the first event at which a permanent finding appears, and the findings there.
-    fn first(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
+    fn first_failing_prefix(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
         // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
         let mut bad = self.recording.events() as i64;
@@ -176,10 +177,10 @@ impl Case<'_> {
         while good + 1 < bad {
             let probe = suspects.find(|at| good < *at && *at < bad).unwrap_or((good + bad) / 2);
             let mut outcome = models::check(self, probe)?;
-            outcome.findings.retain(|finding| finding.lasts);
+            outcome.findings.retain(|finding| finding.is_permanent);
             if !outcome.findings.is_empty() {
                 (bad, found) = (probe, outcome.findings);
-            } else if outcome.spent {
+            } else if outcome.budget_exhausted {
                 break;
             } else {
                 good = probe;
@@ -190,11 +191,13 @@ impl Case<'_> {
 
     fn violation(&self, mut all: Vec<Finding>) -> Result<Option<Violation>, String> {
         all.sort_by_key(|finding| (finding.at, finding.name));
-        let lasting: Vec<Finding> = all.iter().filter(|finding| finding.lasts).cloned().collect();
-        let for_good = (!lasting.is_empty()).then(|| self.first(lasting)).transpose()?;
+        let lasting: Vec<Finding> =
+            all.iter().filter(|finding| finding.is_permanent).cloned().collect();
+        let permanent =
+            (!lasting.is_empty()).then(|| self.first_failing_prefix(lasting)).transpose()?;
         let by_end =
-            all.iter().find(|finding| !finding.lasts).map(|one| (one.at, vec![one.clone()]));
-        let first = for_good.into_iter().chain(by_end).min_by_key(|(at, _)| *at);
+            all.iter().find(|finding| !finding.is_permanent).map(|one| (one.at, vec![one.clone()]));
+        let first = permanent.into_iter().chain(by_end).min_by_key(|(at, _)| *at);
         let Some((at, mut found)) = first else { return Ok(None) };
         let early = found.len();
         for finding in all {
@@ -251,13 +254,14 @@ impl Case<'_> {
         let end = |view: &View<'_>| view.ret.filter(|_| view.status != Status::Unknown);
         let others = views.iter().filter(|view| view.n != failing.n);
         let near = others.clone().filter(|view| finding.others.is_empty() && view.op.call < ret);
-        let (mut before, mut beside): (Vec<&View<'_>>, Vec<_>) =
+        let (mut before, mut concurrent): (Vec<&View<'_>>, Vec<_>) =
             near.filter(counts).partition(|view| end(view).is_some_and(|end| end < call));
         before.sort_by_key(|view| std::cmp::Reverse(view.ret));
-        before.truncate(BEFORE);
+        before.truncate(MAX_PRECEDING);
         // The concurrent operations invoked last are the most informative.
-        let more = beside.drain(..beside.len().saturating_sub(BESIDE)).count();
-        let shown = before.into_iter().chain(beside).chain(others.filter(named).take(BESIDE));
+        let more = concurrent.drain(..concurrent.len().saturating_sub(MAX_CONCURRENT)).count();
+        let shown =
+            before.into_iter().chain(concurrent).chain(others.filter(named).take(MAX_CONCURRENT));
         let bar = |view: &View<'_>| Bar {
             process: tame(&view.op.process, 16),
             id: view.op.name(),

@@ -40,9 +40,9 @@ impl<'a> View<'a> {
             view.output = match output.map(pair) {
                 Some(Some((same, output))) if same == key => Some(output),
                 Some(_) if view.f() == "read" && op.output != Datum::Absent => {
-                    return Err(
-                        op.wrong("the response must be a [key value] pair with the requested key")
-                    );
+                    return Err(op.invalid_op_error(
+                        "the response must be a [key value] pair with the requested key",
+                    ));
                 }
                 _ => output,
             };
@@ -65,7 +65,7 @@ impl<'a> View<'a> {
     }
 
     /// Converts to the [`Op`] that the crate's other checkers use, with `n` as its id.
-    pub(crate) fn asks<A>(&self, action: A) -> Op<A> {
+    pub(crate) fn to_op<A>(&self, action: A) -> Op<A> {
         let call = self.op.call;
         let ret = self.ret;
         let status = self.status;
@@ -73,27 +73,29 @@ impl<'a> View<'a> {
     }
 
     /// Creates a permanent finding at this operation's return.
-    pub(crate) fn shows(&self, name: &'static str, text: String) -> Finding {
+    pub(crate) fn finding(&self, name: &'static str, text: String) -> Finding {
         let at = self.ret.unwrap_or(self.op.call);
-        Finding { name, op: self.n, at, lasts: true, lines: vec![text], others: Vec::new() }
+        Finding { name, op: self.n, at, is_permanent: true, lines: vec![text], others: Vec::new() }
     }
 
-    pub(crate) fn alien<T>(&self, known: &str) -> Result<T, String> {
-        Err(self.op.wrong(&format!("no such operation in this model; expected one of: {known}")))
+    pub(crate) fn unsupported_op<T>(&self, known: &str) -> Result<T, String> {
+        Err(self.op.invalid_op_error(&format!(
+            "no such operation in this model; expected one of: {known}"
+        )))
     }
 
     /// A short description of the request and its response.
     pub(crate) fn label(&self) -> String {
         let f = tame(self.f(), 16);
-        let asks = matches!(self.f(), "read" | "get" | "dequeue" | "drain");
+        let is_read = matches!(self.f(), "read" | "get" | "dequeue" | "drain");
         let text = match (self.input, self.output) {
-            (_, Some(output)) if asks => format!("{f} -> {}", brief(output)),
+            (_, Some(output)) if is_read => format!("{f} -> {}", brief(output)),
             (input, Some(output)) if self.ranges() => {
                 format!("{f} {} -> {}", brief(input), brief(output))
             }
-            (_, Some(steps @ Datum::List(_))) => format!("{f} {}", super::edn::spelled(steps)),
+            (_, Some(steps @ Datum::List(_))) => format!("{f} {}", super::edn::to_edn(steps)),
             (Datum::Absent, _) if self.f() != "write" => f,
-            _ if asks => f,
+            _ if is_read => f,
             (input, _) => format!("{f} {}", brief(input)),
         };
         if self.status == Status::Fail { format!("{text} (failed)") } else { text }
@@ -110,14 +112,14 @@ pub(crate) struct Finding {
     pub others: Vec<usize>,
     /// An estimate of the first event at which the anomaly appears.
     pub at: i64,
-    pub lasts: bool,
+    pub is_permanent: bool,
     pub lines: Vec<String>,
 }
 
 /// The status of an acknowledged write according to the final reads. With several keys or reads,
 /// the greatest variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fate {
+pub(crate) enum WriteStatus {
     ReadBack,
     Unread,
     Lost,
@@ -128,7 +130,7 @@ pub(crate) enum Fate {
 pub(crate) struct Outcome {
     pub findings: Vec<Finding>,
     /// Whether the search budget was exhausted.
-    pub spent: bool,
+    pub budget_exhausted: bool,
     /// Whether part of the history could not be checked.
     pub unknown: bool,
     /// Observations that are not violations, with their counts.
@@ -136,14 +138,15 @@ pub(crate) struct Outcome {
     /// How many `ok` reads the model did not judge.
     pub skipped_reads: u64,
     /// For a durability check, the status of each acknowledged write, by its index among the calls.
-    pub fates: BTreeMap<usize, Fate>,
+    pub write_statuses: BTreeMap<usize, WriteStatus>,
 }
 
 impl Outcome {
     /// Adds a finding, keeping only the earliest of each name.
     pub(crate) fn add(&mut self, finding: Finding) {
-        let same =
-            |known: &&mut Finding| (known.name, known.lasts) == (finding.name, finding.lasts);
+        let same = |known: &&mut Finding| {
+            (known.name, known.is_permanent) == (finding.name, finding.is_permanent)
+        };
         match self.findings.iter_mut().find(same) {
             Some(known) if finding.at < known.at => *known = finding,
             Some(_) => {}

@@ -12,14 +12,15 @@ use crate::plan::Kind;
 impl Search<'_> {
     /// Whether the remaining reads may still be satisfied. Checks all of them if the value is also
     /// overwritten. Otherwise checks only the next few, since all observed one growing value.
-    pub(super) fn continues(&mut self, state: State) -> bool {
+    pub(super) fn reads_are_satisfiable(&mut self, state: State) -> bool {
         let plan = self.plan;
-        let fits = |path: usize| plan.paths[path].continues(state);
+        let fits = |path: usize| plan.paths[path].is_reachable_from(state);
         if plan.mixed {
             self.cost += plan.paths.len() as u64;
             return (0..plan.paths.len()).all(|path| {
                 self.readers[path] == 0
-                    || (self.bases[path] > 0 || fits(path)) && self.leads(path, state)
+                    || (self.prefix_writes[path] > 0 || fits(path))
+                        && self.is_reachable(path, state)
             });
         }
         while plan.reads.get(self.first_read).is_some_and(|t| self.done[*t as usize]) {
@@ -27,12 +28,12 @@ impl Search<'_> {
         }
         let left = plan.reads[self.first_read..].iter().filter(|t| !self.done[**t as usize]);
         let mut next = left.map(|t| plan.tasks[*t as usize].path as usize).take(3);
-        !plan.bases || next.all(|path| self.bases[path] > 0 || fits(path))
+        !plan.has_prefixes || next.all(|path| self.prefix_writes[path] > 0 || fits(path))
     }
 
     /// Whether the remaining appends may produce a path's value, from the current value or a
     /// remaining write. Ignores how many times each append would be needed.
-    fn leads(&mut self, path: usize, state: State) -> bool {
+    fn is_reachable(&mut self, path: usize, state: State) -> bool {
         let path = &self.plan.paths[path];
         self.cost += 1 + (path.steps.len() + path.starts.len()) as u64;
         let end = path.state.len as usize;
@@ -41,7 +42,7 @@ impl Search<'_> {
         }
         self.lengths.clear();
         self.lengths.resize(end + 1, false);
-        if path.continues(state) {
+        if path.is_reachable_from(state) {
             self.lengths[state.len as usize] = true;
         }
         for (task, len) in &path.starts {
@@ -85,7 +86,7 @@ impl Search<'_> {
         let paths = || pending.iter().map(|path| &self.plan.paths[*path as usize]);
         if paths().any(|path| path.state == state) {
             0
-        } else if paths().any(|path| path.continues(state)) {
+        } else if paths().any(|path| path.is_reachable_from(state)) {
             1
         } else {
             2

@@ -46,10 +46,10 @@ pub struct Shape {
     pub texts: bool,
     /// The percentage chance of starting an operation rather than advancing one. Controls
     /// concurrency.
-    pub eager: u64,
+    pub start_percent: u64,
 }
 
-struct Going {
+struct InFlight {
     op: usize,
     client: u64,
     applied: bool,
@@ -88,7 +88,7 @@ pub fn apply(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Value 
     }
 }
 
-fn ask(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
+fn random_request(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
     let mut value = |tag: u64| match (shape.values, shape.model) {
         (0, "kv") if shape.texts => json!(format!("x {tag} {n} y")),
         (0, _) => json!(n * 2 + tag),
@@ -127,29 +127,29 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
         states[0] = json!([]);
     }
     let mut ops: Vec<Value> = Vec::new();
-    let mut going: Vec<Going> = Vec::new();
+    let mut in_flight: Vec<InFlight> = Vec::new();
     let mut dropped = 0;
     let mut position = 0;
-    while (ops.len() as u64) < shape.ops || !going.is_empty() {
-        let room = (going.len() as u64) < shape.clients && (ops.len() as u64) < shape.ops;
-        let begin = room && (going.is_empty() || rng.chance(shape.eager));
+    while (ops.len() as u64) < shape.ops || !in_flight.is_empty() {
+        let room = (in_flight.len() as u64) < shape.clients && (ops.len() as u64) < shape.ops;
+        let begin = room && (in_flight.is_empty() || rng.chance(shape.start_percent));
         if begin {
-            let (f, input) = ask(shape, rng, ops.len() as u64);
-            let free = (0..shape.clients).find(|c| going.iter().all(|g| g.client != *c));
+            let (f, input) = random_request(shape, rng, ops.len() as u64);
+            let free = (0..shape.clients).find(|c| in_flight.iter().all(|g| g.client != *c));
             let client = free.expect("a client is idle");
             let key = rng.below(shape.keys);
             ops.push(json!({
                 "id": ops.len(), "client": client + 1000 * dropped, "f": f, "in": input, "call": position,
                 "ret": null, "status": "unknown", "key": format!("k{key}"),
             }));
-            going.push(Going { op: ops.len() - 1, client, applied: false });
+            in_flight.push(InFlight { op: ops.len() - 1, client, applied: false });
             position += 1;
             continue;
         }
-        let at = rng.below(going.len() as u64) as usize;
-        if !going[at].applied {
+        let at = rng.below(in_flight.len() as u64) as usize;
+        if !in_flight[at].applied {
             let fails = rng.chance(shape.fail);
-            let op = &mut ops[going[at].op];
+            let op = &mut ops[in_flight[at].op];
             let key = op["key"].as_str().unwrap()[1..].parse::<usize>().unwrap();
             let f = op["f"].clone();
             let input = op["in"].clone();
@@ -160,10 +160,10 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
                 op["out"] = apply(shape.model, &mut states[key], f, input.as_array().unwrap());
                 op["status"] = json!("ok");
             }
-            going[at].applied = true;
+            in_flight[at].applied = true;
             continue;
         }
-        let ended = going.swap_remove(at);
+        let ended = in_flight.swap_remove(at);
         let op = &mut ops[ended.op];
         if op["status"] == "ok" && rng.chance(shape.unknown) || op["status"] == "unknown" {
             op["status"] = json!("unknown");
@@ -179,9 +179,9 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
     for _ in 0..shape.wrong {
         let at = rng.below(ops.len() as u64) as usize;
         if rng.chance(50) {
-            swap(&mut ops, at, rng);
+            copy_other_response(&mut ops, at, rng);
         } else {
-            change(shape, &mut ops[at], rng);
+            corrupt_response(shape, &mut ops[at], rng);
         }
     }
     json!({"id": "h", "model": shape.model, "init": init, "nil_read": nil, "ops": ops})
@@ -189,7 +189,7 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
 
 /// Copies the response of another operation of the same kind and key, which is plausible but too
 /// early or too late.
-fn swap(ops: &mut [Value], at: usize, rng: &mut Rng) {
+fn copy_other_response(ops: &mut [Value], at: usize, rng: &mut Rng) {
     let alike = |a: &Value, b: &Value| {
         ["f", "key", "status"].iter().all(|field| a[*field] == b[*field]) && a["out"] != b["out"]
     };
@@ -201,7 +201,7 @@ fn swap(ops: &mut [Value], at: usize, rng: &mut Rng) {
 }
 
 /// Replaces the response with a random one, if the operation has a checkable response.
-fn change(shape: &Shape, op: &mut Value, rng: &mut Rng) {
+fn corrupt_response(shape: &Shape, op: &mut Value, rng: &mut Rng) {
     let values = shape.values.max(3);
     let wrong = match (op["f"].as_str().unwrap(), shape.model) {
         ("get", _) if shape.texts => json!(["", "a", "b", "ab", "aba"][rng.below(5) as usize]),
@@ -236,7 +236,7 @@ pub fn small(rng: &mut Rng) -> Value {
         fail: 10 * rng.below(2),
         wrong: [0, 2, 3, 4][rng.below(4) as usize],
         texts: rng.chance(50),
-        eager: 30 + rng.below(50),
+        start_percent: 30 + rng.below(50),
     };
     history(&shape, rng)
 }

@@ -18,7 +18,7 @@ const STALE: [(u8, &str, &str, &str); 6] = [
 
 #[test]
 fn all_dialects_give_the_same_result() {
-    let spelled = |before: &str, form: &str, after: &str| {
+    let render = |before: &str, form: &str, after: &str| {
         let event = |(p, kind, f, v): (u8, &str, &str, &str)| {
             form.replace("$p", &p.to_string()).replace("$t", kind).replace("$f", f).replace("$v", v)
         };
@@ -29,18 +29,18 @@ fn all_dialects_give_the_same_result() {
     let odd = "#jepsen.history.Op{:type :$t #_ #_ :f :no :f :$f\n :process $p :value $v\n\
                :error [\"a \\\" ]\nb\" \\] 1.5e3 ##Inf #inst \"2020\" #object[A 0x1 \"a\"]]} ; }\r\n";
     for text in [
-        spelled(nemesis, &format!("{map}\n"), ""),
-        spelled("; a comment\n[\n", &format!("{map},"), "]"),
-        spelled("(", &format!("{map}\n"), ")\n"),
-        spelled("", odd, ""),
-        spelled("", "$p\t:$t\t:$f\t$v\n:nemesis\t:info\t:start\tnil\n", ""),
-        spelled("", "INFO  jepsen.util - $p   :$t :$f $v\r\n", ""),
-        spelled(
+        render(nemesis, &format!("{map}\n"), ""),
+        render("; a comment\n[\n", &format!("{map},"), "]"),
+        render("(", &format!("{map}\n"), ")\n"),
+        render("", odd, ""),
+        render("", "$p\t:$t\t:$f\t$v\n:nemesis\t:info\t:start\tnil\n", ""),
+        render("", "INFO  jepsen.util - $p   :$t :$f $v\r\n", ""),
+        render(
             "",
             "INFO [2021-02-26 11:42:48,806] jepsen worker 1 - jepsen.util $p\t:$t\t:$f\t$v\n",
             "",
         ),
-        spelled(
+        render(
             "2021-02-26 INFO jepsen.core: Running test:\n{:concurrency 2}\n{\"src\": 1}\n",
             "2021-02-26 11:42:48,806{GMT}\tINFO\t[jepsen worker 1] jepsen.util: $p\t:$t\t:$f\t$v\t[:e 1]\n",
             "Analysis invalid! 3 :ok :read 7\n",
@@ -86,8 +86,8 @@ fn malformed_input_is_rejected() {
         ("0 :invoke :echo 1", "no model has"),
         ("0 :invoke :cas 1", "[old new]"),
     ] {
-        let said = read(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
-        assert!(said.contains(why), "{text}: {said}");
+        let error = read(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
+        assert!(error.contains(why), "{text}: {error}");
     }
     assert!(!read("[{:type :invoke :f :read}\n").unwrap().whole());
     assert!(value("1 2").is_err() && value("").is_err() && value("\"\"").is_ok());

@@ -3,7 +3,7 @@
 
 use judge::recorded::{Consistency, Report};
 
-use super::shorthand::{at, judged};
+use super::shorthand::{judged, options_at};
 
 /// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as final, and
 /// `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.
@@ -20,7 +20,7 @@ fn report(short: &str) -> Report {
         text +=
             &format!("{{:process {i} :type :{end} :f :{f} :value {output} :final? {is_final}}}\n");
     }
-    judged(&text, &at(Some(Consistency::Durable)))
+    judged(&text, &options_at(Some(Consistency::Durable)))
 }
 
 /// Checks `verdict anomalies.. acknowledged/read back/lost`.

@@ -5,7 +5,7 @@ use judge::recorded::{Dialect, Entry, Kind, Recording, Sniffer};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::shorthand::{at, judged, log, read};
+use super::shorthand::{judged, log, options_at, read};
 
 fn entry(line: &str) -> Entry {
     Entry::parse(line).expect(line).expect("not the nemesis")
@@ -55,7 +55,8 @@ fn pushed_entries_are_named_by_their_index() {
         entry.index = Some(index);
         recording.push(entry).expect("well formed");
     }
-    let violation = recording.judge(&at(None)).expect("a register").violation.expect("violated");
+    let violation =
+        recording.judge(&options_at(None)).expect("a register").violation.expect("violated");
     assert_eq!(violation.op, json!(12));
     assert!(violation.around.iter().any(|bar| bar.failing && bar.id == "12"));
 }
@@ -63,10 +64,10 @@ fn pushed_entries_are_named_by_their_index() {
 #[test]
 fn counts_are_of_ok_operations() {
     let short = "0 do write 1; 0 do cas [1 2]; 0 invoke write 3; 0 fail write 3; 0 do read ->2";
-    let counts = judged(&log(short), &at(None)).counts;
+    let counts = judged(&log(short), &options_at(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [2, 1]);
     let short = "0 do txn [[:w :x 1] [:w :y 1]]; 0 do txn [[:r :x nil]]->[[:r :x 1]]";
-    let counts = judged(&log(short), &at(None)).counts;
+    let counts = judged(&log(short), &options_at(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [1, 1]);
 }
 
@@ -80,7 +81,7 @@ fn json_events_are_read_in_any_layout() {
     for text in [events.to_string(), format!("{events:#}"), lines] {
         let recording = read(&text).expect(&text);
         assert!(recording.whole() && recording.closed() == text.starts_with('['), "{text}");
-        assert_eq!(judged(&text, &at(None)).verdict, "linearizable", "{text}");
+        assert_eq!(judged(&text, &options_at(None)).verdict, "linearizable", "{text}");
     }
     assert!(!read(&format!("[{}", events[0])).expect("a prefix").whole());
     assert!(read(&format!("[{}, 7]", events[0])).is_err());

@@ -4,11 +4,11 @@
 
 use judge::recorded::{Consistency, Model, Options, value};
 
-use super::shorthand::{at, judged, log, read, said};
+use super::shorthand::{judged, log, options_at, read, verdict_summary};
 
-fn all(options: &Options, cases: &[(&str, &str)]) {
+fn assert_verdicts(options: &Options, cases: &[(&str, &str)]) {
     for (short, expected) in cases {
-        assert_eq!(said(short, options), *expected, "{short}");
+        assert_eq!(verdict_summary(short, options), *expected, "{short}");
     }
 }
 
@@ -39,23 +39,29 @@ fn values_are_linearizable_or_not() {
         (&format!("{keys}{{2 :b}}"), "kv linearizable"),
         (&format!("{keys}[[1 :a] [2 :b]]"), "kv violated"),
     ];
-    all(&Options::default(), &cases);
+    assert_verdicts(&Options::default(), &cases);
 }
 
 #[test]
 fn options_flip_verdicts() {
-    let turned = |short: &str, change: fn(&mut Options)| {
+    let verdicts = |short: &str, change: fn(&mut Options)| {
         let mut options = Options::default();
         change(&mut options);
-        [Options::default(), options].map(|options| said(short, &options).contains("violated"))
+        [Options::default(), options]
+            .map(|options| verdict_summary(short, &options).contains("violated"))
     };
     let failed = "0 do write 1; 0 invoke cas [1 2]; 0 fail cas [1 2]";
-    assert_eq!(turned(failed, |o| o.failed_cas_compared = true), [false, true]);
-    assert_eq!(turned("0 do write 1; 0 do read", |o| o.nil_reads_any = true), [true, false]);
-    assert_eq!(turned("0 do read ->0", |o| o.init = value("0").ok()), [true, false]);
-    assert_eq!(turned("0 do read ->0", |o| o.model = Some(Model::Counter)), [true, false]);
+    assert_eq!(verdicts(failed, |o| o.failed_cas_compared = true), [false, true]);
+    assert_eq!(verdicts("0 do write 1; 0 do read", |o| o.nil_reads_any = true), [true, false]);
+    assert_eq!(verdicts("0 do read ->0", |o| o.init = value("0").ok()), [true, false]);
+    assert_eq!(verdicts("0 do read ->0", |o| o.model = Some(Model::Counter)), [true, false]);
     let register = read(&log("0 do write 1")).unwrap();
-    assert!(register.judge(&at(Some(Consistency::Eventual))).unwrap_err().contains("not checked"));
+    assert!(
+        register
+            .judge(&options_at(Some(Consistency::Eventual)))
+            .unwrap_err()
+            .contains("not checked")
+    );
 }
 
 #[test]
@@ -78,13 +84,16 @@ fn sets_counters_and_queues() {
         ("0 do enqueue 1; 1 do drain ->[]", "queue violated lost"),
         ("0 do enqueue 1; 2 invoke dequeue; 1 do dequeue", "queue linearizable"),
     ];
-    all(&Options::default(), &cases);
-    all(
-        &at(Some(Consistency::Linearizable)),
+    assert_verdicts(&Options::default(), &cases);
+    assert_verdicts(
+        &options_at(Some(Consistency::Linearizable)),
         &[(stale, "set violated stale"), (back, "counter violated")],
     );
     let late = "0 do add 2; 1 do read ->0; 1 do read ->2";
-    all(&at(Some(Consistency::Eventual)), &[(swapped, "queue valid"), (late, "counter valid")]);
+    assert_verdicts(
+        &options_at(Some(Consistency::Eventual)),
+        &[(swapped, "queue valid"), (late, "counter valid")],
+    );
 }
 
 #[test]
@@ -110,7 +119,7 @@ fn partitions() {
         (&format!("{both}; {}", poll("[0 0]")), "kafka violated nonmonotonic-poll"),
         (&format!("{}; {}; {}", send(0), send(1), poll("[1 1]")), "kafka violated lost-write"),
     ];
-    all(&Options::default(), &cases);
+    assert_verdicts(&Options::default(), &cases);
 }
 
 #[test]
@@ -152,7 +161,10 @@ fn indeterminate_dequeue_explains_one_missing_value() {
         |enqueues: &str| format!("{enqueues}; 1 invoke dequeue; 1 info dequeue; 0 do drain ->[]");
     let one = gone("0 do enqueue 1");
     let two = gone("0 do enqueue 1; 0 do enqueue 2");
-    all(&at(Some(Consistency::Eventual)), &[(&one, "queue valid"), (&two, "queue violated lost")]);
+    assert_verdicts(
+        &options_at(Some(Consistency::Eventual)),
+        &[(&one, "queue valid"), (&two, "queue violated lost")],
+    );
 }
 
 #[test]

@@ -4,83 +4,91 @@
 
 use judge::recorded::{Consistency, Model};
 
-use super::random::{Ask, Dice, Object, State, explained, history, last, listed};
-use super::shorthand::{at, judged, read};
+use super::random::{Lcg, Request, Spec, State, edn_list, has_valid_order, history, last};
+use super::shorthand::{judged, options_at, read};
 
-fn either(dice: &mut Dice, looks: &'static str, changes: &'static str, value: u64) -> Ask {
-    match dice.below(2) {
-        0 => Ask(looks, "nil".to_string(), Vec::new()),
-        _ => Ask(changes, value.to_string(), vec![value]),
+fn read_or_write(
+    rng: &mut Lcg,
+    read_op: &'static str,
+    write_op: &'static str,
+    value: u64,
+) -> Request {
+    match rng.below(2) {
+        0 => Request(read_op, "nil".to_string(), Vec::new()),
+        _ => Request(write_op, value.to_string(), vec![value]),
     }
 }
 
-fn collected(state: &mut State, ask: &Ask, look: fn(&mut Vec<u64>) -> String) -> Option<String> {
+fn apply_to_collection(
+    state: &mut State,
+    request: &Request,
+    read_state: fn(&mut Vec<u64>) -> String,
+) -> Option<String> {
     let all = state.entry(0).or_default();
-    all.extend(&ask.2);
-    Some(if ask.2.is_empty() { look(all) } else { ask.1.clone() })
+    all.extend(&request.2);
+    Some(if request.2.is_empty() { read_state(all) } else { request.1.clone() })
 }
 
-const SET: Object = Object {
-    draw: |dice, fresh| either(dice, "read", "add", fresh),
+const SET: Spec = Spec {
+    generate: |dice, fresh| read_or_write(dice, "read", "add", fresh),
     apply: |state, ask| {
-        collected(state, ask, |all| listed(std::collections::BTreeSet::from_iter(all)))
+        apply_to_collection(state, ask, |all| edn_list(std::collections::BTreeSet::from_iter(all)))
     },
 };
-const COUNTER: Object = Object {
-    draw: |dice, fresh| either(dice, "read", "add", fresh % 3),
-    apply: |state, ask| collected(state, ask, |all| all.iter().sum::<u64>().to_string()),
+const COUNTER: Spec = Spec {
+    generate: |dice, fresh| read_or_write(dice, "read", "add", fresh % 3),
+    apply: |state, ask| apply_to_collection(state, ask, |all| all.iter().sum::<u64>().to_string()),
 };
-const QUEUE: Object =
-    Object {
-        draw: |dice, fresh| either(dice, "dequeue", "enqueue", fresh),
-        apply: |state, ask| {
-            collected(state, ask, |all| {
-                if all.is_empty() { "nil".into() } else { all.remove(0).to_string() }
-            })
-        },
-    };
-const REPEATING: Object =
-    Object { draw: |dice, fresh| either(dice, "dequeue", "enqueue", fresh % 3), ..QUEUE };
-const MUTEX: Object = Object {
-    draw: |dice, _| either(dice, "release", "acquire", 1),
+const QUEUE: Spec = Spec {
+    generate: |dice, fresh| read_or_write(dice, "dequeue", "enqueue", fresh),
+    apply: |state, ask| {
+        apply_to_collection(state, ask, |all| {
+            if all.is_empty() { "nil".into() } else { all.remove(0).to_string() }
+        })
+    },
+};
+const REPEATING: Spec =
+    Spec { generate: |dice, fresh| read_or_write(dice, "dequeue", "enqueue", fresh % 3), ..QUEUE };
+const MUTEX: Spec = Spec {
+    generate: |dice, _| read_or_write(dice, "release", "acquire", 1),
     apply: |state, ask| {
         let before = state.insert(0, ask.2.clone()).unwrap_or_default();
         (before != ask.2).then(|| ask.1.clone())
     },
 };
-const REGISTERS: Object = Object {
-    draw: |dice, fresh| {
+const REGISTERS: Spec = Spec {
+    generate: |dice, fresh| {
         let from = dice.below(2);
         let to = dice.below(2);
-        Ask(
+        Request(
             "txn",
             format!("[[:read {from} nil] [:write {to} {}]]", fresh % 4),
             vec![from, to, fresh % 4],
         )
     },
-    apply: |state, Ask(.., n)| {
+    apply: |state, Request(.., n)| {
         let found = last(state, n[0]);
         state.insert(n[1], vec![n[2]]);
         Some(format!("[[:read {} {found}] [:write {} {}]]", n[0], n[1], n[2]))
     },
 };
-const RANGES: Object = Object {
-    draw: |dice, fresh| match (dice.below(4), dice.below(3)) {
-        (0, key) => Ask("delete", format!("[{key} nil]"), vec![key]),
-        (1, key) => Ask("range", listed([key, key + 2]), vec![key, key + 2]),
-        (_, key) => Ask("put", listed([key, fresh]), vec![key, fresh]),
+const RANGES: Spec = Spec {
+    generate: |dice, fresh| match (dice.below(4), dice.below(3)) {
+        (0, key) => Request("delete", format!("[{key} nil]"), vec![key]),
+        (1, key) => Request("range", edn_list([key, key + 2]), vec![key, key + 2]),
+        (_, key) => Request("put", edn_list([key, fresh]), vec![key, fresh]),
     },
-    apply: |state, Ask(f, text, n)| {
+    apply: |state, Request(f, text, n)| {
         match *f {
             "delete" => state.remove(&n[0]),
             "put" => state.insert(n[0], vec![n[1]]),
-            _ => return Some(listed(state.range(n[0]..n[1]).map(|(k, v)| listed([*k, v[0]])))),
+            _ => return Some(edn_list(state.range(n[0]..n[1]).map(|(k, v)| edn_list([*k, v[0]])))),
         };
         Some(text.clone())
     },
 };
 
-const ALL: [(Model, Object); 7] = [
+const ALL: [(Model, Spec); 7] = [
     (Model::Set, SET),
     (Model::Counter, COUNTER),
     (Model::Queue, QUEUE),
@@ -93,23 +101,24 @@ const ALL: [(Model, Object); 7] = [
 #[test]
 fn verdicts_match_brute_force() {
     for (model, object) in ALL {
-        let mut options = at(Some(Consistency::Linearizable));
+        let mut options = options_at(Some(Consistency::Linearizable));
         options.model = Some(model);
         let mut bad = 0;
         for seed in 0..1_000 {
             let (text, ops) = history(object, seed, (8, 3), true);
-            let good = explained(object, &State::new(), &ops.iter().collect::<Vec<_>>(), true);
+            let good =
+                has_valid_order(object, &State::new(), &ops.iter().collect::<Vec<_>>(), true);
             let report = judged(&text, &options);
             let passed = if text.contains(":ok") { "linearizable" } else { "unknown" };
             assert_eq!(report.verdict, if good { passed } else { "violated" }, "{text}");
             let Some(violation) = report.violation else { continue };
             bad += 1;
-            let objects = |events: usize| {
+            let is_violated = |events: usize| {
                 let head: String = text.split_inclusive('\n').take(events).collect();
                 read(&head).unwrap().watch(&options).unwrap().is_some()
             };
             assert!(
-                objects(violation.prefix_events) && !objects(violation.prefix_events - 1),
+                is_violated(violation.prefix_events) && !is_violated(violation.prefix_events - 1),
                 "{text}"
             );
         }
@@ -124,7 +133,7 @@ fn long_valid_histories_pass() {
         // shorter.
         let (text, _) = history(object, 1, (if i == 3 { 60 } else { 1_000 }, 5), false);
         for level in [None, Some(Consistency::Linearizable)] {
-            let mut options = at(level);
+            let mut options = options_at(level);
             options.model = Some(model);
             assert_eq!(judged(&text, &options).ruling, judge::Ruling::Linearizable, "{model:?}");
         }

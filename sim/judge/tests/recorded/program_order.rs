@@ -4,7 +4,7 @@
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, Entry, Kind, Recording, Report};
 
-use super::shorthand::at;
+use super::shorthand::options_at;
 
 /// A seeded generator (splitmix64).
 struct Rng(u64);
@@ -65,7 +65,7 @@ fn judge(ops: &[Op], level: Option<Consistency>, budget: u64) -> Report {
     events.sort_by_key(|(position, _)| *position);
     let mut recording = Recording::new(Dialect::Edn);
     events.into_iter().for_each(|(_, entry)| recording.push(entry).expect("well formed"));
-    let mut options = at(level);
+    let mut options = options_at(level);
     options.budget = budget;
     recording.judge(&options).expect("a kv history")
 }

@@ -9,20 +9,20 @@ pub type State = BTreeMap<u64, Vec<u64>>;
 
 /// A request: the function, its value as EDN, and the numbers in that value.
 #[derive(Clone)]
-pub struct Ask(pub &'static str, pub String, pub Vec<u64>);
+pub struct Request(pub &'static str, pub String, pub Vec<u64>);
 
 /// A sequential specification. `generate` creates a request from a unique number. `apply` returns
 /// the response, or `None` if the operation fails.
 #[derive(Clone, Copy)]
-pub struct Object {
-    pub draw: fn(&mut Dice, u64) -> Ask,
-    pub apply: fn(&mut State, &Ask) -> Option<String>,
+pub struct Spec {
+    pub generate: fn(&mut Lcg, u64) -> Request,
+    pub apply: fn(&mut State, &Request) -> Option<String>,
 }
 
 /// A linear congruential generator.
-pub struct Dice(pub u64);
+pub struct Lcg(pub u64);
 
-impl Dice {
+impl Lcg {
     pub fn below(&mut self, n: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -31,54 +31,54 @@ impl Dice {
 }
 
 /// An operation that did not fail, with its response and return position if it completed.
-pub struct Done {
-    ask: Ask,
+pub struct Operation {
+    request: Request,
     call: usize,
-    answer: Option<(String, usize)>,
+    response: Option<(String, usize)>,
 }
 
 /// Generates `count` operations by `processes` processes. Returns the log text and the operations.
 pub fn history(
-    object: Object,
+    spec: Spec,
     seed: u64,
     (count, processes): (u64, u64),
-    lies: bool,
-) -> (String, Vec<Done>) {
-    let mut dice = Dice(seed);
+    inject_anomalies: bool,
+) -> (String, Vec<Operation>) {
+    let mut rng = Lcg(seed);
     let mut text = String::new();
     let mut done = Vec::new();
     let mut states = vec![State::new()];
-    let mut open: BTreeMap<u64, (Ask, usize, Option<Option<String>>)> = BTreeMap::new();
-    let mut asked = 0;
-    while asked < count || !open.is_empty() {
-        let process = dice.below(processes);
+    let mut open: BTreeMap<u64, (Request, usize, Option<Option<String>>)> = BTreeMap::new();
+    let mut invoked = 0;
+    while invoked < count || !open.is_empty() {
+        let process = rng.below(processes);
         let now = text.len();
         let mut write =
             |kind: &str, f: &str, value: &str| text += &format!("{process} :{kind} :{f} {value}\n");
         match open.remove(&process) {
-            None if asked == count => {}
+            None if invoked == count => {}
             None => {
-                asked += 1;
-                let ask = (object.draw)(&mut dice, asked);
-                write("invoke", ask.0, &ask.1);
-                open.insert(process, (ask, now, None));
+                invoked += 1;
+                let request = (spec.generate)(&mut rng, invoked);
+                write("invoke", request.0, &request.1);
+                open.insert(process, (request, now, None));
             }
-            Some((ask, call, _)) if dice.below(count.min(100) * 3) == 0 => {
-                write("info", ask.0, "nil");
-                done.push(Done { ask, call, answer: None });
+            Some((request, call, _)) if rng.below(count.min(100) * 3) == 0 => {
+                write("info", request.0, "nil");
+                done.push(Operation { request, call, response: None });
             }
-            Some((ask, call, None)) => {
-                if lies {
-                    let from = if dice.below(3) == 0 { dice.below(states.len() as u64) } else { 0 };
+            Some((request, call, None)) => {
+                if inject_anomalies {
+                    let from = if rng.below(3) == 0 { rng.below(states.len() as u64) } else { 0 };
                     states.push(states[states.len() - 1 - from as usize].clone());
                 }
-                let answer = (object.apply)(states.last_mut().unwrap(), &ask);
-                open.insert(process, (ask, call, Some(answer)));
+                let response = (spec.apply)(states.last_mut().unwrap(), &request);
+                open.insert(process, (request, call, Some(response)));
             }
-            Some((ask, _, Some(None))) => write("fail", ask.0, "nil"),
-            Some((ask, call, Some(Some(answer)))) => {
-                write("ok", ask.0, &answer);
-                done.push(Done { ask, call, answer: Some((answer, now)) });
+            Some((request, _, Some(None))) => write("fail", request.0, "nil"),
+            Some((request, call, Some(Some(response)))) => {
+                write("ok", request.0, &response);
+                done.push(Operation { request, call, response: Some((response, now)) });
             }
         }
     }
@@ -86,21 +86,21 @@ pub fn history(
 }
 
 /// Whether some order produces all the responses. If `timed`, it must also respect real time.
-pub fn explained(object: Object, state: &State, left: &[&Done], timed: bool) -> bool {
-    let first = left.iter().filter_map(|op| op.answer.as_ref().map(|(_, ret)| *ret)).min();
+pub fn has_valid_order(spec: Spec, state: &State, left: &[&Operation], timed: bool) -> bool {
+    let first = left.iter().filter_map(|op| op.response.as_ref().map(|(_, ret)| *ret)).min();
     let Some(first) = first else { return true };
     (0..left.len()).filter(|i| !timed || left[*i].call < first).any(|i| {
         let mut state = state.clone();
         let mut rest = left.to_vec();
         let op = rest.remove(i);
-        let answer = (object.apply)(&mut state, &op.ask);
-        let fits = op.answer.as_ref().is_none_or(|(given, _)| Some(given) == answer.as_ref());
-        fits && explained(object, &state, &rest, timed)
+        let response = (spec.apply)(&mut state, &op.request);
+        let fits = op.response.as_ref().is_none_or(|(given, _)| Some(given) == response.as_ref());
+        fits && has_valid_order(spec, &state, &rest, timed)
     })
 }
 
 /// Formats a list as EDN.
-pub fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+pub fn edn_list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" "))
 }
 

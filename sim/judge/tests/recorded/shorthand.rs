@@ -18,10 +18,10 @@ pub fn log(short: &str) -> String {
         let mut words = event.trim().splitn(4, ' ');
         let [process, kind, f, value] = [(); 4].map(|()| words.next().unwrap_or("nil"));
         let line = |kind: &str, value: &str| format!("{process}\t:{kind}\t:{f}\t{value}\n");
-        let (asked, answer) = value.split_once("->").unwrap_or((value, value));
+        let (input, output) = value.split_once("->").unwrap_or((value, value));
         match kind {
             "do" => {
-                line("invoke", if asked.is_empty() { "nil" } else { asked }) + &line("ok", answer)
+                line("invoke", if input.is_empty() { "nil" } else { input }) + &line("ok", output)
             }
             kind => line(kind, value),
         }
@@ -29,7 +29,7 @@ pub fn log(short: &str) -> String {
     short.split(';').map(event).collect()
 }
 
-pub fn at(level: Option<Consistency>) -> Options {
+pub fn options_at(level: Option<Consistency>) -> Options {
     let mut options = Options::default();
     options.consistency = level;
     options
@@ -40,7 +40,7 @@ pub fn judged(text: &str, options: &Options) -> Report {
 }
 
 /// Returns the model, verdict and anomalies of a shorthand history.
-pub fn said(short: &str, options: &Options) -> String {
+pub fn verdict_summary(short: &str, options: &Options) -> String {
     let report = judged(&log(short), options);
     let anomalies = report.violation.map(|violation| violation.anomalies).unwrap_or_default();
     [vec![report.model.word(), report.verdict], anomalies].concat().join(" ")

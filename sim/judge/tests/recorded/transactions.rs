@@ -4,8 +4,8 @@
 
 use judge::recorded::{Consistency, Options};
 
-use super::random::{Ask, Dice, Object, State, explained, history, last, listed};
-use super::shorthand::{at, judged, log, said};
+use super::random::{Lcg, Request, Spec, State, edn_list, has_valid_order, history, last};
+use super::shorthand::{judged, log, options_at, verdict_summary};
 
 /// Builds a serial history from `|`-separated transactions, each written as its response.
 fn serial(txns: &str) -> String {
@@ -47,10 +47,10 @@ fn anomalies_have_their_names_and_levels() {
         ("lost-update", 1, "[:r 1 []] [:append 1 2] | [:r 1 []] [:append 1 3]"),
     ] {
         for (i, level) in levels.into_iter().enumerate() {
-            let said = said(&serial(txns), &at(Some(level)));
-            let words: Vec<&str> = said.split(' ').skip(1).collect();
+            let summary = verdict_summary(&serial(txns), &options_at(Some(level)));
+            let words: Vec<&str> = summary.split(' ').skip(1).collect();
             let fits = if i < from { words == ["valid"] } else { words.contains(&name) };
-            assert!(fits, "{name} at {level:?}: {said}");
+            assert!(fits, "{name} at {level:?}: {summary}");
         }
     }
 }
@@ -60,10 +60,13 @@ fn failed_write_must_not_be_read_but_indeterminate_write_may() {
     for (write, found) in [("[[:append 1 1]]", "[1]"), ("[[:w 1 1]]", "1")] {
         for (end, verdict) in [("fail", "violated G1a"), ("info", "valid")] {
             let short = format!("0 invoke txn {write}; 0 {end} txn; 1 do txn [[:r 1 {found}]]");
-            assert!(said(&short, &Options::default()).ends_with(verdict), "{short}");
+            assert!(verdict_summary(&short, &Options::default()).ends_with(verdict), "{short}");
         }
     }
-    assert_eq!(said(&serial("[:w 1 1] | [:w 1 1]"), &Options::default()), "rw-register unknown");
+    assert_eq!(
+        verdict_summary(&serial("[:w 1 1] | [:w 1 1]"), &Options::default()),
+        "rw-register unknown"
+    );
 }
 
 #[test]
@@ -78,20 +81,20 @@ fn shortest_cycle_is_reported() {
 
 /// Generates up to three micro-operations on keys that advance with the history. The value 0 means
 /// a read.
-fn draw(dice: &mut Dice, fresh: u64, f: &str) -> Ask {
-    let step = |i: u64| [fresh / 30 + dice.below(3), dice.below(2) * (3 * fresh + i)];
+fn random_txn(rng: &mut Lcg, fresh: u64, f: &str) -> Request {
+    let step = |i: u64| [fresh / 30 + rng.below(3), rng.below(2) * (3 * fresh + i)];
     let numbers: Vec<u64> = (0..1 + fresh % 3).flat_map(step).collect();
     let text = |step: &[u64]| match step[1] {
         0 => format!("[:r {} nil]", step[0]),
         value => format!("[:{f} {} {value}]", step[0]),
     };
-    Ask("txn", listed(numbers.chunks(2).map(text)), numbers)
+    Request("txn", edn_list(numbers.chunks(2).map(text)), numbers)
 }
 
-fn apply(state: &mut State, ask: &Ask, f: &str) -> Option<String> {
-    Some(listed(ask.2.chunks(2).map(|step| match (step[0], step[1]) {
+fn apply(state: &mut State, request: &Request, f: &str) -> Option<String> {
+    Some(edn_list(request.2.chunks(2).map(|step| match (step[0], step[1]) {
         (key, 0) if f == "w" => format!("[:r {key} {}]", last(state, key)),
-        (key, 0) => format!("[:r {key} {}]", listed(state.entry(key).or_default())),
+        (key, 0) => format!("[:r {key} {}]", edn_list(state.entry(key).or_default())),
         (key, value) => {
             state.entry(key).or_default().push(value);
             format!("[:{f} {key} {value}]")
@@ -99,12 +102,12 @@ fn apply(state: &mut State, ask: &Ask, f: &str) -> Option<String> {
     })))
 }
 
-const LISTS: Object = Object {
-    draw: |dice, fresh| draw(dice, fresh, "append"),
+const LISTS: Spec = Spec {
+    generate: |dice, fresh| random_txn(dice, fresh, "append"),
     apply: |state, ask| apply(state, ask, "append"),
 };
-const REGISTERS: Object = Object {
-    draw: |dice, fresh| draw(dice, fresh, "w"),
+const REGISTERS: Spec = Spec {
+    generate: |dice, fresh| random_txn(dice, fresh, "w"),
     apply: |state, ask| apply(state, ask, "w"),
 };
 
@@ -117,8 +120,9 @@ fn valid_histories_are_never_reported() {
             for seed in 0..1_000 {
                 let (text, ops) = history(object, seed, (6, 3), true);
                 let timed = level == Consistency::Linearizable;
-                let good = explained(object, &State::new(), &ops.iter().collect::<Vec<_>>(), timed);
-                let violation = judged(&text, &at(Some(level))).violation;
+                let good =
+                    has_valid_order(object, &State::new(), &ops.iter().collect::<Vec<_>>(), timed);
+                let violation = judged(&text, &options_at(Some(level))).violation;
                 assert!(!good || violation.is_none(), "{text}{violation:?}");
                 bad += usize::from(!good);
                 caught += usize::from(violation.is_some());
@@ -132,6 +136,6 @@ fn valid_histories_are_never_reported() {
 fn long_good_histories_are_valid() {
     for object in [LISTS, REGISTERS] {
         let (text, _) = history(object, 1, (3_000, 10), false);
-        assert_eq!(judged(&text, &at(Some(Consistency::Linearizable))).verdict, "valid");
+        assert_eq!(judged(&text, &options_at(Some(Consistency::Linearizable))).verdict, "valid");
     }
 }

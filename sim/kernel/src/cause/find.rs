@@ -100,12 +100,12 @@ pub fn find(
     let from = host::unit::nanos(scenario.head.boot).min(violation.at_ns);
     let started = Instant::now();
     let mut done = 0;
-    let must_end = AtomicBool::new(false);
+    let should_stop = AtomicBool::new(false);
     let size = (config.rungs, config.rounds);
-    let searched = search(&case, (from, violation.at_ns), size, &must_end, &mut |_| {
+    let searched = search(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
         done += 1;
         progress(done);
-        must_end.store(started.elapsed() >= config.budget || stop(), Ordering::SeqCst);
+        should_stop.store(started.elapsed() >= config.budget || stop(), Ordering::SeqCst);
     });
     let searched = searched.map_err(Error::data)?;
     let reason = if stop() { Stopped::Interrupted } else { Stopped::OutOfTime(config.budget) };

@@ -26,7 +26,7 @@ use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
 /// The search ends once the two rungs of the knee are closer than this.
-const CLOSE_NS: Time = 500_000;
+const RESOLUTION_NS: Time = 500_000;
 
 /// A failing run to explain.
 pub struct Case {
@@ -65,19 +65,19 @@ impl Rung {
 }
 
 /// Returns the 95% Wilson score interval for `hits` successes in `total` trials.
-pub fn wilson(hits: u64, all: u64) -> (f64, f64) {
-    if all == 0 {
+pub fn wilson(hits: u64, total: u64) -> (f64, f64) {
+    if total == 0 {
         return (0.0, 1.0);
     }
-    let n = all as f64;
+    let n = total as f64;
     let z = 1.96;
     let p = hits as f64 / n;
-    let middle = p + z * z / (2.0 * n);
-    let half = z * (p * (1.0 - p) / n + z * z / (4.0 * n * n)).sqrt();
-    let whole = 1.0 + z * z / n;
+    let centre = p + z * z / (2.0 * n);
+    let half_width = z * (p * (1.0 - p) / n + z * z / (4.0 * n * n)).sqrt();
+    let denominator = 1.0 + z * z / n;
     // The bounds are exactly 0 and 1 in the extreme cases, regardless of rounding errors.
-    let low = if hits == 0 { 0.0 } else { (middle - half) / whole };
-    let high = if hits == all { 1.0 } else { (middle + half) / whole };
+    let low = if hits == 0 { 0.0 } else { (centre - half_width) / denominator };
+    let high = if hits == total { 1.0 } else { (centre + half_width) / denominator };
     (low, high)
 }
 
@@ -88,17 +88,17 @@ pub fn wilson(hits: u64, all: u64) -> (f64, f64) {
 /// disjoint intervals.
 pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
     let step = |(i, j): (usize, usize)| {
-        let share = |r: &Rung| r.failed * 1_000_000 / r.runs.max(1);
-        share(&ladder[j]).saturating_sub(share(&ladder[i]))
+        let failure_ppm = |r: &Rung| r.failed * 1_000_000 / r.runs.max(1);
+        failure_ppm(&ladder[j]).saturating_sub(failure_ppm(&ladder[i]))
     };
-    let apart = |(i, j): &(usize, usize)| ladder[*i].share().2 < ladder[*j].share().1;
+    let is_significant = |(i, j): &(usize, usize)| ladder[*i].share().2 < ladder[*j].share().1;
     // Ties go to the last rise, because the earlier ones had not made the failure inevitable.
-    let neighbours = (1..ladder.len()).map(|j| (j - 1, j)).filter(apart);
+    let neighbours = (1..ladder.len()).map(|j| (j - 1, j)).filter(is_significant);
     let steepest = neighbours.max_by_key(|pair| (step(*pair), *pair));
     let pairs = (0..ladder.len()).flat_map(|i| (i + 1..ladder.len()).map(move |j| (i, j)));
     let length = |(i, j): (usize, usize)| ladder[j].at - ladder[i].at;
     let closest = || {
-        let wide = pairs.filter(apart);
+        let wide = pairs.filter(is_significant);
         wide.min_by_key(|pair| (length(*pair), u64::MAX - step(*pair), usize::MAX - pair.0))
     };
     steepest.or_else(closest)
@@ -112,9 +112,9 @@ pub fn climb(
     span: (Time, Time),
     size: (u64, u64),
     stop: &AtomicBool,
-    on: &mut dyn FnMut(&Rung),
+    on_rung: &mut dyn FnMut(&Rung),
 ) -> Result<Vec<Rung>, String> {
-    search(case, span, size, stop, on).map(|search| search.ladder)
+    search(case, span, size, stop, on_rung).map(|search| search.ladder)
 }
 
 /// The result of [`search`].
@@ -132,7 +132,7 @@ pub fn search(
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
     stop: &AtomicBool,
-    on: &mut dyn FnMut(&Rung),
+    on_rung: &mut dyn FnMut(&Rung),
 ) -> Result<Search, String> {
     let mut ladder: Vec<Rung> = Vec::new();
     let mut low = from;
@@ -149,13 +149,13 @@ pub fn search(
                 return Ok(Search { ladder, complete: false });
             }
             let rung = measure(case, at)?;
-            on(&rung);
+            on_rung(&rung);
             ladder.push(rung);
         }
         ladder.sort_by_key(|rung| rung.at);
         let Some((i, j)) = knee(&ladder) else { break };
         (low, high) = (ladder[i].at, ladder[j].at);
-        if high - low < CLOSE_NS {
+        if high - low < RESOLUTION_NS {
             break;
         }
     }
@@ -165,7 +165,7 @@ pub fn search(
 fn measure(case: &Case, at: Time) -> Result<Rung, String> {
     let next = AtomicUsize::new(1);
     let failed = AtomicUsize::new(0);
-    let trouble = std::sync::Mutex::new(None);
+    let error = std::sync::Mutex::new(None);
     std::thread::scope(|scope| {
         for _ in 0..case.jobs.max(1) {
             scope.spawn(|| {
@@ -182,13 +182,13 @@ fn measure(case: &Case, at: Time) -> Result<Rung, String> {
                             let same = kind.as_ref() == Some(&case.kind);
                             failed.fetch_add(usize::from(same), Ordering::Relaxed);
                         }
-                        Err(why) => *trouble.lock().expect("the mutex is not poisoned") = Some(why),
+                        Err(why) => *error.lock().expect("the mutex is not poisoned") = Some(why),
                     }
                 }
             });
         }
     });
-    match trouble.into_inner().expect("the mutex is not poisoned") {
+    match error.into_inner().expect("the mutex is not poisoned") {
         Some(why) => Err(why),
         None => Ok(Rung { at, failed: failed.into_inner() as u64, runs: case.branches }),
     }

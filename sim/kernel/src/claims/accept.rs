@@ -29,7 +29,7 @@ use host::unit::{
 const SPREAD_MAX: f64 = 4.0;
 /// The assumed relative difference between two real measurements of the same quantity on the same
 /// machine.
-const MEASURED_TWICE: f64 = 0.1;
+const MEASUREMENT_NOISE: f64 = 0.1;
 
 /// Returns the smallest of the sorted values that at least `percent`% of them do not exceed.
 pub fn quantile<T>(sorted: &[T], percent: usize) -> Option<&T> {
@@ -74,9 +74,10 @@ impl Spread {
     /// Whether p95 is within measurement noise of p5, and the median within measurement noise of
     /// the published range.
     fn is_close(&self, (low, high): (f64, f64)) -> bool {
-        let agree = self.p95 <= (1.0 + MEASURED_TWICE) * self.p5;
-        let reach = (low - MEASURED_TWICE * low.abs())..=(high + MEASURED_TWICE * high.abs());
-        agree && reach.contains(&self.p50)
+        let agree = self.p95 <= (1.0 + MEASUREMENT_NOISE) * self.p5;
+        let tolerance =
+            (low - MEASUREMENT_NOISE * low.abs())..=(high + MEASUREMENT_NOISE * high.abs());
+        agree && tolerance.contains(&self.p50)
     }
 }
 
@@ -145,9 +146,9 @@ pub use Standing as Verdict;
 
 /// Compares the range of a published value with the interval that the seeds predict.
 pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
-    let meets = low <= spread.p95 && spread.p5 <= high;
+    let overlaps = low <= spread.p95 && spread.p5 <= high;
     match spread.is_narrow() {
-        true if meets => Standing::Inside,
+        true if overlaps => Standing::Inside,
         true if spread.is_close((low, high)) => Standing::Close,
         _ => Standing::Outside,
     }
@@ -156,26 +157,26 @@ pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
 /// Compares one metric with a published value or bound. For an ordering of several metrics, use
 /// [`in_order`].
 pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
-    let kept = |kept: bool| if kept { Standing::Inside } else { Standing::Outside };
+    let inside_if = |inside_if: bool| if inside_if { Standing::Inside } else { Standing::Outside };
     match printed {
-        Printed::MoreThan(bound) => kept(spread.p5 > bound.value()),
-        Printed::LessThan(bound) => kept(spread.p95 < bound.value()),
+        Printed::MoreThan(bound) => inside_if(spread.p5 > bound.value()),
+        Printed::LessThan(bound) => inside_if(spread.p95 < bound.value()),
         _ => printed.interval().map_or(Standing::Nothing, |interval| meets(interval, spread)),
     }
 }
 
 /// Checks whether the metrics are in the same order as the published figures. The slices must have
 /// equal lengths.
-pub fn in_order(document: &[f64], measures: &[Spread]) -> Standing {
-    let goes = |(figures, pair): (&[f64], &[Spread])| {
+pub fn in_order(published: &[f64], metrics: &[Spread]) -> Standing {
+    let is_ordered = |(figures, pair): (&[f64], &[Spread])| {
         let a = &pair[0];
         let b = &pair[1];
-        let apart = !a.covers(b.p50) && !b.covers(a.p50);
-        let way = a.p50.total_cmp(&b.p50);
-        way == figures[0].total_cmp(&figures[1]) && (apart || way.is_eq())
+        let separated = !a.covers(b.p50) && !b.covers(a.p50);
+        let ordering = a.p50.total_cmp(&b.p50);
+        ordering == figures[0].total_cmp(&figures[1]) && (separated || ordering.is_eq())
     };
-    let mut pairs = document.windows(2).zip(measures.windows(2));
-    if document.len() == measures.len() && pairs.all(goes) {
+    let mut pairs = published.windows(2).zip(metrics.windows(2));
+    if published.len() == metrics.len() && pairs.all(is_ordered) {
         Standing::OrderHolds
     } else {
         Standing::OrderBroken
@@ -339,17 +340,17 @@ mod tests {
         /// or fall. Reversing only the metrics breaks it.
         #[test]
         fn order_is_independent_of_unit_and_direction(medians in prop::collection::vec(1u32..9, 2..6)) {
-            let document: Vec<f64> = (1..=medians.len()).map(|i| i as f64).collect();
+            let published: Vec<f64> = (1..=medians.len()).map(|i| i as f64).collect();
             let of = |scale: f64| -> Vec<Spread> {
                 exactly(&medians.iter().map(|m| f64::from(*m) * scale).collect::<Vec<_>>())
             };
-            let verdict = in_order(&document, &of(1.0));
-            prop_assert_eq!(verdict, in_order(&document, &of(1e-3)));
+            let verdict = in_order(&published, &of(1.0));
+            prop_assert_eq!(verdict, in_order(&published, &of(1e-3)));
             let rises = medians.windows(2).all(|pair| pair[0] < pair[1]);
             prop_assert_eq!(verdict == Standing::OrderHolds, rises);
             let reversed: Vec<Spread> = of(1.0).into_iter().rev().collect();
-            prop_assert!(!rises || in_order(&document, &reversed) == Standing::OrderBroken);
-            let falling: Vec<f64> = document.into_iter().rev().collect();
+            prop_assert!(!rises || in_order(&published, &reversed) == Standing::OrderBroken);
+            let falling: Vec<f64> = published.into_iter().rev().collect();
             prop_assert_eq!(in_order(&falling, &reversed), verdict);
         }
     }

@@ -36,18 +36,24 @@ pub struct Siblings<'a> {
 /// claims, in `like`.
 pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
     let named = |name: &str| all.iter().find(|s| s.name == name);
-    let claims = |s: &Scenario| !s.claims.rows.is_empty() || !s.claims.varies.is_empty();
+    let has_claims = |s: &Scenario| !s.claims.rows.is_empty() || !s.claims.varies.is_empty();
     let mut pairs = Vec::new();
     for scenario in all {
-        let cure = scenario.shows.as_ref().and_then(|shows| named(shows.cure.as_deref()?));
-        pairs.extend(cure.filter(|c| claims(scenario) || claims(c)).map(|cure| (scenario, cure)));
+        let fix = scenario.shows.as_ref().and_then(|shows| named(shows.cure.as_deref()?));
+        pairs.extend(
+            fix.filter(|c| has_claims(scenario) || has_claims(c)).map(|fix| (scenario, fix)),
+        );
         let like = Some(&*scenario.head.like.0).filter(|_| !scenario.claims.rows.is_empty());
-        let ill = scenario.claims.sibling_of.as_deref().or(like).and_then(named);
-        pairs.extend(ill.map(|ill| (ill, scenario)));
+        let baseline = scenario.claims.sibling_of.as_deref().or(like).and_then(named);
+        pairs.extend(baseline.map(|baseline| (baseline, scenario)));
     }
-    pairs.sort_by_key(|(ill, other)| (ill.name.clone(), other.name.clone()));
-    pairs.dedup_by_key(|(ill, other)| (ill.name.clone(), other.name.clone()));
-    let pair = |(ill, other): (_, _)| Siblings { ill, other, differences: differences(ill, other) };
+    pairs.sort_by_key(|(baseline, other)| (baseline.name.clone(), other.name.clone()));
+    pairs.dedup_by_key(|(baseline, other)| (baseline.name.clone(), other.name.clone()));
+    let pair = |(baseline, other): (_, _)| Siblings {
+        ill: baseline,
+        other,
+        differences: differences(baseline, other),
+    };
     pairs.into_iter().map(pair).collect()
 }
 
@@ -55,9 +61,9 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
 /// reports.
 pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     let mut problems = Vec::new();
-    rows(all, reports, &mut problems);
-    fits(all, &mut problems);
-    let mut complain = |scenario: &Scenario, key: &str, text: String| {
+    check_rows(all, reports, &mut problems);
+    check_fitted(all, &mut problems);
+    let mut add_problem = |scenario: &Scenario, key: &str, text: String| {
         let place = scenario.effective.iter().find(|e| e.key == "title");
         let place = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
         problems.push(Problem { place, key: key.to_string(), text });
@@ -67,7 +73,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
             && !all.iter().any(|s| s.name == *name)
         {
             let why = unknown("scenario", name, all.iter().map(|s| s.name.as_str()));
-            complain(scenario, "sibling_of", why);
+            add_problem(scenario, "sibling_of", why);
         }
     }
     // A scenario that is `like` the other already lists each difference in its file.
@@ -86,7 +92,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
                     value(&there),
                     other.name
                 );
-                complain(ill, "varies", text);
+                add_problem(ill, "varies", text);
             }
         }
     }
@@ -94,24 +100,24 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
 }
 
 /// Checks that each row's name is unique, and that the report and scenarios it refers to exist.
-fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
+fn check_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
-        let mut complain = |text: String| {
+        let mut add_problem = |text: String| {
             let place = row.place.clone();
             let key = "claim.row".to_string();
             problems.push(Problem { place, key, text });
         };
         if let Some(other) = seen.insert(row.name(), &row.place) {
-            complain(format!("row `{}` is already claimed at {other}", row.name()));
+            add_problem(format!("row `{}` is already claimed at {other}", row.name()));
         }
         if !reports.contains(&row.report) {
-            complain(unknown("report", &row.report, reports.iter().map(String::as_str)));
+            add_problem(unknown("report", &row.report, reports.iter().map(String::as_str)));
         }
         let Simulated::Order(of, _) = &row.simulated else { continue };
         for name in of.iter().filter_map(|(scenario, _)| scenario.as_deref()) {
             if !all.iter().any(|s| s.name == name) {
-                complain(unknown("scenario", name, all.iter().map(|s| s.name.as_str())));
+                add_problem(unknown("scenario", name, all.iter().map(|s| s.name.as_str())));
             }
         }
     }
@@ -119,7 +125,7 @@ fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) 
 
 /// Checks that the rows with the role `fitted` are exactly those that constants list in
 /// `fitted_on`.
-fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
+fn check_fitted(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
     let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(Row::name).collect();
     // Scenarios share profiles, so deduplicate the constants to report each problem once.
     let constants: BTreeMap<&str, &Constant> =
@@ -133,8 +139,8 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
         }
     }
     for (scenario, row) in all.iter().flat_map(|s| s.claims.rows.iter().map(move |r| (s, r))) {
-        let by: Vec<&Constant> = naming(scenario, row);
-        let text = match (row.role == Role::Fitted, by.first()) {
+        let fitted: Vec<&Constant> = constants_fitted_to(scenario, row);
+        let text = match (row.role == Role::Fitted, fitted.first()) {
             (true, None) => {
                 "has the role `fitted`, but no constant of its profile lists it in `fitted_on`"
                     .into()
@@ -156,7 +162,7 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
 }
 
 /// Returns the constants of the scenario's profile that list the row in `fitted_on`.
-fn naming<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constant> {
+fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constant> {
     let name = row.name();
     scenario.profile.constants.iter().filter(|c| c.fitted_on.contains(&name)).collect()
 }
@@ -166,7 +172,7 @@ fn naming<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constant> {
 /// other fitted constant.
 pub fn rests_on<'a>(scenario: &'a Scenario, row: &Row, charged: &[String]) -> Vec<&'a Constant> {
     match row.role {
-        Role::Fitted => naming(scenario, row),
+        Role::Fitted => constants_fitted_to(scenario, row),
         Role::Input => Vec::new(),
         _ => uncertain(scenario, charged),
     }

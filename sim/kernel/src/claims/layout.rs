@@ -62,9 +62,9 @@ impl Layout {
         }
         // Accept the key `number`, which only `Registry::report` uses.
         r.one("", "number");
-        let tables = (0..doc.count("table")).map(|i| table(&mut r, i, claimed)).collect();
+        let tables = (0..doc.count("table")).map(|i| read_table(&mut r, i, claimed)).collect();
         let count = doc.count("explanation");
-        let explanations = (0..count).map(|i| explanation(&mut r, i, claimed)).collect();
+        let explanations = (0..count).map(|i| read_explanation(&mut r, i, claimed)).collect();
         r.finish();
         let layout = Layout { title, tables, explanations };
         let placed = layout.rows();
@@ -86,7 +86,7 @@ impl Layout {
     }
 }
 
-fn table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
+fn read_table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
     let at = format!("table.{i}");
     let heading = r.one(&at, "heading").unwrap_or_default();
     let columns = r.many(&at, "columns");
@@ -101,30 +101,30 @@ fn table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
             let want = host::human::counted(columns.len(), "columns");
             r.problem(&key, format!("the row has {have}, but the table has {want}"));
         }
-        cells.iter().for_each(|cell| check(r, &key, cell, claimed));
+        cells.iter().for_each(|cell| check_placeholders(r, &key, cell, claimed));
         rows.push(cells);
     }
-    below.iter().for_each(|line| check(r, &format!("{at}.below"), line, claimed));
+    below.iter().for_each(|line| check_placeholders(r, &format!("{at}.below"), line, claimed));
     Table { heading, columns, rows, below }
 }
 
-fn explanation(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Explanation {
+fn read_explanation(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Explanation {
     let at = format!("explanation.{i}");
-    let older = r.one(&at, "document");
+    let legacy = r.one(&at, "document");
     let [of, document, holds] = ["of", "report", "holds"].map(|name| {
-        let text = r.one(&at, name).or_else(|| older.clone().filter(|_| name == "report"));
+        let text = r.one(&at, name).or_else(|| legacy.clone().filter(|_| name == "report"));
         let text = text.unwrap_or_default();
         let key = format!("{at}.{name}");
         match text.is_empty() {
             true => r.problem(&at, format!("an explanation needs `{name}`")),
-            false => check(r, &key, &text, claimed),
+            false => check_placeholders(r, &key, &text, claimed),
         }
         text
     });
     Explanation { of, document, holds }
 }
 
-fn check(r: &mut Reader<'_>, key: &str, text: &str, claimed: &[&Row]) {
+fn check_placeholders(r: &mut Reader<'_>, key: &str, text: &str, claimed: &[&Row]) {
     let names = || claimed.iter().map(|row| row.row.as_str());
     for name in named(text).filter(|name| !names().any(|known| known == *name)) {
         r.problem(key, unknown("row", name, names()));

@@ -10,104 +10,105 @@ use std::path::Path;
 use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use serde_json::Value;
 
-use super::source::{LINE, Line};
+use super::source::{LINE_BYTES_MAX, Line};
 use super::tally::{Event, Tally};
 use crate::error::Error;
 
 /// The maximum number of bytes to buffer while detecting the format.
-const HELD: usize = 16 << 20;
+const SNIFF_BYTES_MAX: usize = 16 << 20;
 
 /// The state of reading and checking one history file.
-pub(super) struct Reading<'a> {
+pub(super) struct HistoryReader<'a> {
     name: String,
     options: &'a Options,
     tally: &'a mut Tally,
     on_event: &'a mut dyn FnMut(Event<'_>),
     sniffer: Sniffer,
-    held: Vec<Line>,
-    held_bytes: usize,
+    buffered: Vec<Line>,
+    buffered_bytes: usize,
     dialect: Option<Dialect>,
     recording: Option<Recording>,
-    number: u64,
+    line_number: u64,
     /// Whether any JSONL line has been checked or reported as invalid.
-    any: bool,
+    saw_jsonl_line: bool,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> HistoryReader<'a> {
     pub(super) fn new(
         file: &Path,
         options: &'a Options,
         tally: &'a mut Tally,
         on_event: &'a mut dyn FnMut(Event<'_>),
-    ) -> Reading<'a> {
-        Reading {
+    ) -> HistoryReader<'a> {
+        HistoryReader {
             name: file.display().to_string(),
             options,
             tally,
             on_event,
             sniffer: Sniffer::default(),
-            held: Vec::new(),
-            held_bytes: 0,
+            buffered: Vec::new(),
+            buffered_bytes: 0,
             dialect: None,
             recording: None,
-            number: 0,
-            any: false,
+            line_number: 0,
+            saw_jsonl_line: false,
         }
     }
 
     /// Processes the next line, or buffers it while the format is unknown.
-    pub(super) fn line(&mut self, line: Line) -> Result<(), Error> {
+    pub(super) fn push_line(&mut self, line: Line) -> Result<(), Error> {
         if self.dialect.is_some() {
-            return self.take(&line);
+            return self.process_line(&line);
         }
         let bytes = line.as_deref().unwrap_or_default();
         let dialect = self.sniffer.line(&String::from_utf8_lossy(bytes));
-        self.held_bytes += bytes.len() + size_of::<Line>();
-        self.held.push(line);
-        match dialect.or((self.held_bytes > HELD).then_some(Dialect::Jsonl)) {
-            Some(dialect) => self.begin(dialect),
+        self.buffered_bytes += bytes.len() + size_of::<Line>();
+        self.buffered.push(line);
+        match dialect.or((self.buffered_bytes > SNIFF_BYTES_MAX).then_some(Dialect::Jsonl)) {
+            Some(dialect) => self.set_dialect(dialect),
             None => Ok(()),
         }
     }
 
     /// Processes an unterminated last line, unless a truncated value in it could be mistaken for a
     /// complete one.
-    pub(super) fn half(&mut self, line: Vec<u8>) -> Result<(), Error> {
+    pub(super) fn push_partial_line(&mut self, line: Vec<u8>) -> Result<(), Error> {
         let text = String::from_utf8_lossy(&line);
         match self.dialect.or_else(|| self.sniffer.line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
-                self.line(Some(line))
+                self.push_line(Some(line))
             }
             // Keep the text up to the last closing brace, because only closed maps count.
             Some(Dialect::Edn | Dialect::Json) => match text.rfind('}') {
-                Some(last) => self.line(Some(text[..=last].into())),
+                Some(last) => self.push_line(Some(text[..=last].into())),
                 None => Ok(()),
             },
             _ => Ok(()),
         }
     }
 
-    fn begin(&mut self, dialect: Dialect) -> Result<(), Error> {
+    fn set_dialect(&mut self, dialect: Dialect) -> Result<(), Error> {
         self.dialect = Some(dialect);
         self.recording = (dialect != Dialect::Jsonl).then(|| Recording::new(dialect));
-        std::mem::take(&mut self.held).iter().try_for_each(|line| self.take(line))
+        std::mem::take(&mut self.buffered).iter().try_for_each(|line| self.process_line(line))
     }
 
-    fn take(&mut self, line: &Line) -> Result<(), Error> {
-        self.number += 1;
-        let place =
-            |why: &str| format!("{}:{}: {}", self.name, self.number, recorded::tame(why, 1_000));
+    fn process_line(&mut self, line: &Line) -> Result<(), Error> {
+        self.line_number += 1;
+        let with_position = |why: &str| {
+            format!("{}:{}: {}", self.name, self.line_number, recorded::tame(why, 1_000))
+        };
         if let Some(recording) = &mut self.recording {
-            let taken = match (self.dialect, line) {
+            let result = match (self.dialect, line) {
                 // A log may contain arbitrary bytes between its events.
                 (Some(Dialect::Log), Some(bytes)) => {
                     recording.line(&String::from_utf8_lossy(bytes))
                 }
-                _ => text(line).and_then(|text| recording.line(text)),
+                _ => decode_line(line).and_then(|text| recording.line(text)),
             };
-            return taken.map_err(|why| Error::data(place(&why)));
+            return result.map_err(|why| Error::data(with_position(&why)));
         }
-        match parsed(line, self.options) {
+        match parse_jsonl_line(line, self.options) {
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
                 self.emit(Event::Judged(&history, &history.judge(self.options.budget)));
@@ -116,32 +117,32 @@ impl<'a> Reading<'a> {
                 self.emit(Event::Reported(&id, &report))
             }
             // The file is pretty-printed JSON, so every following line would be invalid too.
-            Err(_) if !self.any && line.as_deref().is_some_and(spread) => {
+            Err(_) if !self.saw_jsonl_line && line.as_deref().is_some_and(starts_pretty_json) => {
                 let text = "the history spans several lines, but JSONL needs one history per line;";
-                let write =
+                let advice =
                     "convert the file with `jq -c .`, or with `jq -c '.[]'` if it is an array";
-                return Err(Error::data(place(&format!("{text} {write}"))));
+                return Err(Error::data(with_position(&format!("{text} {advice}"))));
             }
             Err(why) => {
-                let message = place(&why);
+                let message = with_position(&why);
                 self.emit(Event::BadLine(&message));
             }
         }
-        self.any = true;
+        self.saw_jsonl_line = true;
         Ok(())
     }
 
     /// Whether the list that encloses the history's operations has been closed.
-    pub(super) fn closed(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         self.recording.as_ref().is_some_and(Recording::closed)
     }
 
     /// Returns whether there is a violation that no later line can undo. Unless `force` is set, the
     /// history is checked only if it has grown by half since the last check.
-    pub(super) fn violated(&mut self, leisure: bool) -> Result<bool, Error> {
-        if let Some(recording) = self.recording.as_mut().filter(|so_far| leisure || so_far.due()) {
+    pub(super) fn check_so_far(&mut self, force: bool) -> Result<bool, Error> {
+        if let Some(recording) = self.recording.as_mut().filter(|so_far| force || so_far.due()) {
             let report = recording.watch(self.options);
-            if let Some(report) = report.map_err(|why| self.bad(&why))? {
+            if let Some(report) = report.map_err(|why| self.file_error(&why))? {
                 self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
             }
         }
@@ -150,25 +151,25 @@ impl<'a> Reading<'a> {
 
     /// Finishes the file and emits its verdict. If `require_complete` is set, a truncated history
     /// is an error.
-    pub(super) fn end(mut self, whole: bool) -> Result<(), Error> {
+    pub(super) fn finish(mut self, require_complete: bool) -> Result<(), Error> {
         if self.dialect.is_none() {
-            self.begin(Dialect::Jsonl)?;
+            self.set_dialect(Dialect::Jsonl)?;
         }
         match &self.recording {
-            None if self.any => Ok(()),
-            None => Err(self.bad(
+            None if self.saw_jsonl_line => Ok(()),
+            None => Err(self.file_error(
                 "no history found; expected one history per line (see `judge --help` for the \
                      formats)",
             )),
-            Some(recording) if whole && !recording.whole() => Err(self.bad(
+            Some(recording) if require_complete && !recording.whole() => Err(self.file_error(
                 "the file ends inside a map or list; use `--watch --idle 1` to check the \
                          incomplete history",
             )),
             Some(recording) if recording.events() == 0 => {
-                Err(self.bad("no history found: no client invokes an operation"))
+                Err(self.file_error("no history found: no client invokes an operation"))
             }
             Some(recording) => {
-                let report = recording.judge(self.options).map_err(|why| self.bad(&why))?;
+                let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
                 self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
                 Ok(())
             }
@@ -180,28 +181,29 @@ impl<'a> Reading<'a> {
         (self.on_event)(event);
     }
 
-    fn bad(&self, why: &str) -> Error {
+    fn file_error(&self, why: &str) -> Error {
         Error::data(format!("{}: {why}", self.name))
     }
 }
 
-fn text(line: &Line) -> Result<&str, String> {
-    let bytes =
-        line.as_ref().ok_or_else(|| format!("the line is longer than {} MB", LINE >> 20))?;
+fn decode_line(line: &Line) -> Result<&str, String> {
+    let bytes = line
+        .as_ref()
+        .ok_or_else(|| format!("the line is longer than {} MB", LINE_BYTES_MAX >> 20))?;
     std::str::from_utf8(bytes)
         .map_err(|e| format!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
 }
 
 /// Parses a JSONL line. Returns `None` if it is blank.
-fn parsed(line: &Line, options: &Options) -> Result<Option<recorded::Line>, String> {
-    match text(line)?.trim() {
+fn parse_jsonl_line(line: &Line, options: &Options) -> Result<Option<recorded::Line>, String> {
+    match decode_line(line)?.trim() {
         "" => Ok(None),
         text => recorded::line(text, options).map(Some),
     }
 }
 
 /// Whether the line is the start of pretty-printed JSON.
-fn spread(line: &[u8]) -> bool {
+fn starts_pretty_json(line: &[u8]) -> bool {
     matches!(line.trim_ascii(), b"{" | b"[")
 }
 
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn blank_lines_are_skipped_and_invalid_lines_are_errors() {
-        let parsed = |line: Option<&[u8]>| parsed(&line.map(<[u8]>::to_vec), &Options::default());
+        let parsed =
+            |line: Option<&[u8]>| parse_jsonl_line(&line.map(<[u8]>::to_vec), &Options::default());
         assert!(parsed(Some(b" \n")).expect("blank").is_none());
         assert!(parsed(Some(b"\xff\n")).unwrap_err().contains("UTF-8"));
         assert!(parsed(None).unwrap_err().contains("longer"));

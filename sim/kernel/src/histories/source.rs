@@ -17,9 +17,9 @@ use host::text;
 use crate::error::Error;
 
 /// The maximum length of a line, in bytes.
-pub(super) const LINE: u64 = 256 << 20;
+pub(super) const LINE_BYTES_MAX: u64 = 256 << 20;
 /// How often a followed file is polled for new data.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A line, including its terminator if it has one, or `None` if the line is too long.
 pub(super) type Line = Option<Vec<u8>>;
@@ -30,15 +30,15 @@ pub(super) fn lines(
     path: &Path,
     idle: Option<Duration>,
 ) -> Result<impl Iterator<Item = Result<Line, Error>>, Error> {
-    let failure = |error: io::Error| match error.kind() {
+    let to_error = |error: io::Error| match error.kind() {
         // The gzip decoder reports corrupt input with these error kinds.
         ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
             Error::data(format!("{}: {error}", path.display()))
         }
         _ => Error::input(path, &error),
     };
-    let mut text = open(path, idle).map_err(failure)?;
-    Ok(std::iter::from_fn(move || next(&mut text).map_err(failure).transpose()))
+    let mut text = open(path, idle).map_err(to_error)?;
+    Ok(std::iter::from_fn(move || read_line(&mut text).map_err(to_error).transpose()))
 }
 
 fn open(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
@@ -48,26 +48,26 @@ fn open(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
         let file = File::open(path)?;
         match idle {
             Some(idle) if file.metadata()?.is_file() => {
-                Box::new(Followed { file, path: path.to_path_buf(), idle })
+                Box::new(FollowedFile { file, path: path.to_path_buf(), idle })
             }
             _ => Box::new(file),
         }
     };
     let mut head = Vec::new();
     bytes.by_ref().take(2).read_to_end(&mut head)?;
-    let packed = head == [0x1f, 0x8b];
+    let is_gzip = head == [0x1f, 0x8b];
     let bytes = BufReader::new(Cursor::new(head).chain(bytes));
-    if packed {
+    if is_gzip {
         text::decoded(BufReader::new(MultiGzDecoder::new(bytes)))
     } else {
         text::decoded(bytes)
     }
 }
 
-fn next(text: &mut impl BufRead) -> io::Result<Option<Line>> {
+fn read_line(text: &mut impl BufRead) -> io::Result<Option<Line>> {
     let mut line = Vec::new();
-    let read = text.by_ref().take(LINE).read_until(b'\n', &mut line)?;
-    if read as u64 == LINE && line.last() != Some(&b'\n') {
+    let read = text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    if read as u64 == LINE_BYTES_MAX && line.last() != Some(&b'\n') {
         // Skip the remainder, so that it is not read as another line.
         text.skip_until(b'\n')?;
         return Ok(Some(None));
@@ -76,13 +76,13 @@ fn next(text: &mut impl BufRead) -> io::Result<Option<Line>> {
 }
 
 /// A file whose reads wait at end of file for more data, for up to `idle`.
-struct Followed {
+struct FollowedFile {
     file: File,
     path: PathBuf,
     idle: Duration,
 }
 
-impl Read for Followed {
+impl Read for FollowedFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let since = Instant::now();
         while !into.is_empty() && !self.idle.is_zero() {
@@ -90,21 +90,21 @@ impl Read for Followed {
             if read > 0 {
                 return Ok(read);
             }
-            let own = self.file.metadata()?;
-            if self.path.metadata().is_ok_and(|there| there.ino() != own.ino()) {
+            let opened = self.file.metadata()?;
+            if self.path.metadata().is_ok_and(|current| current.ino() != opened.ino()) {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
                     "the file was replaced while it was being watched",
                 ));
             }
-            if own.len() < self.file.stream_position()? {
+            if opened.len() < self.file.stream_position()? {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
                     "the file was truncated while it was being watched",
                 ));
             }
             if since.elapsed() < self.idle {
-                std::thread::sleep(POLL);
+                std::thread::sleep(POLL_INTERVAL);
             } else {
                 // Make later reads return end of file immediately.
                 self.idle = Duration::ZERO;

@@ -10,42 +10,48 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use super::reading::Reading;
+use super::reading::HistoryReader;
 use super::source;
 use crate::error::Error;
 
 /// The minimum pause between two checks.
-const REST: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The maximum number of lines to read ahead.
-const AHEAD: usize = 64;
+const READ_AHEAD_LINES: usize = 64;
 
 /// Reads until a violation is found or the history ends.
-pub(super) fn watch(file: &Path, idle: Duration, mut reading: Reading<'_>) -> Result<(), Error> {
-    let (send, lines) = sync_channel(AHEAD);
+pub(super) fn watch(
+    file: &Path,
+    idle: Duration,
+    mut reader: HistoryReader<'_>,
+) -> Result<(), Error> {
+    let (send, lines) = sync_channel(READ_AHEAD_LINES);
     let path = file.to_path_buf();
     // This thread may block indefinitely, so it is not joined. It ends when the process exits.
     std::thread::spawn(move || match source::lines(&path, Some(idle)) {
         Ok(mut lines) => lines.all(|line| send.send(line).is_ok()),
         Err(failure) => send.send(Err(failure)).is_ok(),
     });
-    let mut rested = Instant::now() + REST;
-    while !reading.closed() {
-        match lines.recv_timeout(REST) {
+    let mut next_check = Instant::now() + CHECK_INTERVAL_MIN;
+    while !reader.is_closed() {
+        match lines.recv_timeout(CHECK_INTERVAL_MIN) {
             Ok(line) => match line? {
-                Some(half) if half.last() != Some(&b'\n') => reading.half(half)?,
-                line => reading.line(line)?,
+                Some(partial) if partial.last() != Some(&b'\n') => {
+                    reader.push_partial_line(partial)?
+                }
+                line => reader.push_line(line)?,
             },
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
         let now = Instant::now();
-        let leisure = now >= rested;
-        if reading.violated(leisure)? {
+        let is_due = now >= next_check;
+        if reader.check_so_far(is_due)? {
             return Ok(());
         }
-        if leisure {
-            rested = Instant::now() + REST.max(9 * now.elapsed());
+        if is_due {
+            next_check = Instant::now() + CHECK_INTERVAL_MIN.max(9 * now.elapsed());
         }
     }
-    reading.end(false)
+    reader.finish(false)
 }

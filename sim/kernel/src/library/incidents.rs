@@ -11,7 +11,7 @@ use super::{INCIDENTS, Library, LoadError};
 
 /// A published incident, with the scenarios that reproduce and fix it.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct IncidentEntry {
     /// The name of the scenario that reproduces the failure.
     pub name: String,
     /// The facts from the published incident report.
@@ -24,10 +24,10 @@ pub struct Told {
 
 impl Library {
     /// Returns all incidents, sorted by symptom and then by name.
-    pub fn incidents(&self) -> Result<Vec<Told>, LoadError> {
+    pub fn incidents(&self) -> Result<Vec<IncidentEntry>, LoadError> {
         let mut all = Vec::new();
         for name in self.names(INCIDENTS, &self.registry.scenarios) {
-            let (file, text) = self.text(INCIDENTS, &self.registry.scenarios, &name)?;
+            let (file, text) = self.read_named(INCIDENTS, &self.registry.scenarios, &name)?;
             let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
             let mut reader = Reader::new(&doc);
             let Some(report) = Incident::read(&mut reader) else { continue };
@@ -39,7 +39,7 @@ impl Library {
             if !reader.problems.is_empty() {
                 return Err(LoadError::Data(reader.problems));
             }
-            all.push(Told { name, report, symptoms, cure });
+            all.push(IncidentEntry { name, report, symptoms, cure });
         }
         all.sort_by(|a, b| a.report.symptom.0.cmp(&b.report.symptom.0));
         Ok(all)

@@ -17,7 +17,8 @@ use super::{Library, LoadError, hint, read};
 use seed::doc::{Doc, Item, Problem, Value};
 
 /// The keys that describe one particular scenario, and are not inherited.
-const OWN: [&str; 7] = ["title", "about", "varies", "sibling_of", "shows", "claim", "incident"];
+const NOT_INHERITED: [&str; 7] =
+    ["title", "about", "varies", "sibling_of", "shows", "claim", "incident"];
 /// The arrays of tables that are inherited entry by entry.
 const LISTS: [&str; 2] = ["workload", "fault"];
 /// The maximum length of a `like` chain. It keeps scenarios readable, and detects cycles.
@@ -25,61 +26,63 @@ const DEPTH_MAX: usize = 8;
 
 impl Library {
     /// Merges into `doc` everything that it inherits through `like`.
-    pub(super) fn like(&self, doc: Doc, name_or_path: &str) -> Result<Doc, LoadError> {
+    pub(super) fn resolve_like(&self, doc: Doc, name_or_path: &str) -> Result<Doc, LoadError> {
         let mut layers = vec![doc];
-        let mut at = name_or_path.to_string();
+        let mut current = name_or_path.to_string();
         while let Some(Item { value: Value::One(other), place }) =
             layers.last().and_then(|doc| doc.get("like")).cloned()
         {
-            let refuse = |text| {
+            let error = |text| {
                 let place = place.clone();
                 let key = "like".to_string();
                 LoadError::Data(vec![Problem { place, key, text }])
             };
             if layers.len() > DEPTH_MAX {
-                return Err(refuse(format!(
+                return Err(error(format!(
                     "more than {DEPTH_MAX} levels of `like`; check for a cycle"
                 )));
             }
             let file = if is_toml(&other) { other.clone() } else { format!("{other}.toml") };
-            let beside = Path::new(&at).with_file_name(file);
-            let (file, text) = if is_toml(&at) && beside.is_file() {
-                at = beside.display().to_string();
-                (at.clone(), read(&beside)?)
+            let adjacent = Path::new(&current).with_file_name(file);
+            let (file, text) = if is_toml(&current) && adjacent.is_file() {
+                current = adjacent.display().to_string();
+                (current.clone(), read(&adjacent)?)
             } else {
-                at.clone_from(&other);
+                current.clone_from(&other);
                 let names = self.scenario_names();
-                self.text("scenarios", &self.registry.scenarios, &other).map_err(|_| {
-                    refuse(format!("unknown scenario `{other}`{}", hint(&other, &names)))
+                self.read_named("scenarios", &self.registry.scenarios, &other).map_err(|_| {
+                    error(format!("unknown scenario `{other}`{}", hint(&other, &names)))
                 })?
             };
             layers.push(Doc::parse(&file, &text, "").map_err(LoadError::Data)?);
         }
         let first = layers.pop().expect("there is at least one layer");
-        Ok(layers.into_iter().rev().fold(first, over))
+        Ok(layers.into_iter().rev().fold(first, inherit))
     }
 }
 
 /// Merges the `derived` document over the `base` that it is `like`.
-fn over(mut below: Doc, mut above: Doc) -> Doc {
-    OWN.iter().for_each(|key| below.forget(key));
+fn inherit(mut base: Doc, mut derived: Doc) -> Doc {
+    NOT_INHERITED.iter().for_each(|key| base.forget(key));
     for list in LISTS {
-        if matches!(above.get(list), Some(Item { value: Value::Many(none), .. }) if none.is_empty())
+        if matches!(derived.get(list), Some(Item { value: Value::Many(none), .. }) if none.is_empty())
         {
-            above.forget(list);
-            below.forget(list);
+            derived.forget(list);
+            base.forget(list);
         }
-        for i in 0..above.count(list) {
-            if above.get(&format!("{list}.{i}.kind")).is_some() {
-                below.forget(&format!("{list}.{i}"));
+        for i in 0..derived.count(list) {
+            if derived.get(&format!("{list}.{i}.kind")).is_some() {
+                base.forget(&format!("{list}.{i}"));
             }
         }
     }
-    for (set, drawn) in [("cluster.config", "cluster.draw"), ("cluster.draw", "cluster.config")] {
-        above.children(set).iter().for_each(|key| below.forget(&format!("{drawn}.{key}")));
+    for (table, opposite) in
+        [("cluster.config", "cluster.draw"), ("cluster.draw", "cluster.config")]
+    {
+        derived.children(table).iter().for_each(|key| base.forget(&format!("{opposite}.{key}")));
     }
-    below.merge(above);
-    below
+    base.merge(derived);
+    base
 }
 
 #[cfg(test)]
@@ -93,7 +96,7 @@ mod tests {
     /// Returns the keys and values of `text` merged over `SWARM`.
     fn merged(text: &str) -> Vec<(String, Value)> {
         let doc = |text: &str| Doc::parse("x.toml", text, "").unwrap();
-        let doc = over(doc(SWARM), doc(text));
+        let doc = inherit(doc(SWARM), doc(text));
         doc.keys().map(|key| (key.to_string(), doc.get(key).unwrap().value.clone())).collect()
     }
 

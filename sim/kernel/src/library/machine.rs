@@ -16,7 +16,7 @@ use super::{Library, LoadError, read};
 pub const MEASURED: &str = "measured_";
 
 /// The `--set` keys that select another file of measured costs.
-pub(super) const NAMES: [&str; 2] = ["measured", "profile.measured"];
+pub(super) const MEASURED_KEYS: [&str; 2] = ["measured", "profile.measured"];
 
 impl Library {
     /// Returns the names of all profiles, including files of measured costs.
@@ -29,7 +29,7 @@ impl Library {
     /// # Errors
     /// Fails if the profile does not exist or cannot be read.
     pub fn profile_text(&self, name: &str) -> Result<(String, String), LoadError> {
-        self.text("profiles", &self.registry.profiles, name)
+        self.read_named("profiles", &self.registry.profiles, name)
     }
 
     /// Loads a profile, including the measured costs that it imports, with its keys under
@@ -40,16 +40,16 @@ impl Library {
     pub fn profile(&self, name: &str) -> Result<Doc, LoadError> {
         let doc = Doc::default();
         if name.starts_with(MEASURED) {
-            return self.part(&doc, "", name);
+            return self.load_profile_file(&doc, "", name);
         }
-        let machine = self.part(&doc, "", name)?;
-        self.composed(machine)
+        let profile = self.load_profile_file(&doc, "", name)?;
+        self.with_measured_costs(profile)
     }
 
     /// Adds the scenario's profile to `doc`, under `profile`. If `doc` already sets
     /// `profile.measured`, that overrides the profile's own value.
     pub(super) fn add_profile(&self, doc: &mut Doc) -> Result<(), LoadError> {
-        let Some(name) = word(doc, "profile") else { return Ok(()) };
+        let Some(name) = scalar(doc, "profile") else { return Ok(()) };
         if name.starts_with(MEASURED) {
             let text = format!(
                 "`{name}` is a file of measured CPU costs, not a profile; import it into a \
@@ -57,41 +57,41 @@ impl Library {
             );
             return Err(problem(doc, "profile", text));
         }
-        let mut machine = self.part(doc, "profile", &name)?;
-        let asked = word(doc, "profile.measured");
-        if let Some(name) = &asked {
-            machine.set("profile.measured", name);
+        let mut profile = self.load_profile_file(doc, "profile", &name)?;
+        let requested = scalar(doc, "profile.measured");
+        if let Some(name) = &requested {
+            profile.set("profile.measured", name);
         }
-        doc.merge(self.composed(machine)?);
+        doc.merge(self.with_measured_costs(profile)?);
         Ok(())
     }
 
     /// Adds the measured costs that the profile imports, as defaults for its own constants.
-    fn composed(&self, mut machine: Doc) -> Result<Doc, LoadError> {
-        if let Some(name) = word(&machine, "profile.measured") {
+    fn with_measured_costs(&self, mut profile: Doc) -> Result<Doc, LoadError> {
+        if let Some(name) = scalar(&profile, "profile.measured") {
             if !name.starts_with(MEASURED) {
                 let text = format!(
                     "`{name}` is not a file of measured CPU costs; expected a name of the \
                          form `{MEASURED}*`"
                 );
-                return Err(problem(&machine, "profile.measured", text));
+                return Err(problem(&profile, "profile.measured", text));
             }
-            let measured = self.part(&machine, "profile.measured", &name)?;
-            audit(&measured)?;
-            machine.underlay(measured, "profile");
+            let measured = self.load_profile_file(&profile, "profile.measured", &name)?;
+            validate_measured(&measured)?;
+            profile.underlay(measured, "profile");
         }
-        Ok(machine)
+        Ok(profile)
     }
 
     /// Parses the profile file with this name or path. `key` is the key of `doc` that refers to it.
-    fn part(&self, doc: &Doc, key: &str, name: &str) -> Result<Doc, LoadError> {
+    fn load_profile_file(&self, doc: &Doc, key: &str, name: &str) -> Result<Doc, LoadError> {
         let loaded = if is_toml(name) {
             // The path is relative to the file that refers to it.
-            let by = doc.get(key).map_or("", |item| &item.place);
-            let file = Path::new(by).with_file_name(name).display().to_string();
+            let referrer = doc.get(key).map_or("", |item| &item.place);
+            let file = Path::new(referrer).with_file_name(name).display().to_string();
             read(Path::new(&file)).map(|text| (file, text))
         } else {
-            self.text("profiles", &self.registry.profiles, name)
+            self.read_named("profiles", &self.registry.profiles, name)
         };
         let (file, text) = loaded.map_err(|error| match error {
             LoadError::Usage(text) => problem(doc, key, text),
@@ -103,7 +103,7 @@ impl Library {
 
 /// Checks that a file of measured costs imports no other file, and has no constant fitted to a
 /// report.
-fn audit(measured: &Doc) -> Result<(), LoadError> {
+fn validate_measured(measured: &Doc) -> Result<(), LoadError> {
     if measured.get("profile.measured").is_some() {
         let text = "a file of measured CPU costs cannot import another one";
         return Err(problem(measured, "profile.measured", text.into()));
@@ -119,7 +119,7 @@ fn audit(measured: &Doc) -> Result<(), LoadError> {
     Ok(())
 }
 
-pub(super) fn word(doc: &Doc, key: &str) -> Option<String> {
+pub(super) fn scalar(doc: &Doc, key: &str) -> Option<String> {
     match &doc.get(key)?.value {
         Value::One(name) => Some(name.clone()),
         Value::Many(_) => None,
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use seed::registry::Registry;
 
-    const LEAST: &str = "[cost.a.base]\nvalue = \"1us\"\n[cost.b.base]\nvalue = \"2us\"\n\
+    const MINIMAL: &str = "[cost.a.base]\nvalue = \"1us\"\n[cost.b.base]\nvalue = \"2us\"\n\
         about = \"theirs\"\n";
     const FIT: &str = "[cost.a.base]\nvalue = \"1us\"\nfitted_on = [\"001.x\"]\n";
 
@@ -158,7 +158,7 @@ mod tests {
     fn profile_constants_override_measured_costs() {
         let all = library(&[
             ("here", "measured = \"measured_x\"\n[cost.b.base]\nvalue = \"9us\"\n"),
-            ("measured_x", LEAST),
+            ("measured_x", MINIMAL),
         ]);
         let doc = load(&all, "profile = \"here\"\n").unwrap();
         let of = |key: &str| {
@@ -183,7 +183,7 @@ mod tests {
             ("chained", "measured = \"measured_y\"\n"),
             ("fit", "measured = \"measured_z\"\n"),
             ("lost", "measured = \"measured_q\"\n"),
-            ("measured_x", LEAST),
+            ("measured_x", MINIMAL),
             ("measured_y", "measured = \"measured_x\"\n"),
             ("measured_z", FIT),
             ("wrong", "measured = \"bare\"\n"),

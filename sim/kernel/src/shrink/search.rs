@@ -8,7 +8,7 @@ use seed::plan::{Plan, When};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{Case, Failure, Judge, Seen, shrink};
+use super::strategy::{Case, FailingCase, Failure, Judge, shrink};
 use super::trial::Trial;
 use crate::error::Error;
 use crate::parallel::Stop;
@@ -51,7 +51,7 @@ pub struct Size {
 
 impl Size {
     /// The size of this run.
-    pub fn of(seen: &Seen) -> Size {
+    pub fn of(seen: &FailingCase) -> Size {
         let (faults, ops) = seen.size();
         Size { faults, ops, virtual_ns: seen.virtual_ns }
     }
@@ -82,7 +82,7 @@ pub struct ShrinkResult {
     /// The size before shrinking.
     pub original: Size,
     /// The smallest failing case found.
-    pub best: Seen,
+    pub best: FailingCase,
     /// The steps that made the plan smaller.
     pub steps: Vec<Step>,
     /// The number of runs, including the replay of the original.
@@ -204,7 +204,7 @@ impl Judge for Search<'_> {
         self.budget.jobs
     }
 
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<Seen>>> {
+    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>> {
         let count = cases.len() as u64;
         if self.budget.runs < count || Instant::now() >= self.budget.until || (self.stop)() {
             self.result.cut_short = true;
@@ -227,7 +227,7 @@ impl Judge for Search<'_> {
         self.trial.triggers(case)
     }
 
-    fn improved(&mut self, name: &'static str, best: &Seen) {
+    fn improved(&mut self, name: &'static str, best: &FailingCase) {
         self.result.best = best.clone();
         self.result.steps.push(Step { name, size: Size::of(best), runs: self.result.runs });
         (self.progress)(&self.result);

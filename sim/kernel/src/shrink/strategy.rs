@@ -23,14 +23,14 @@ use std::collections::BTreeSet;
 
 use seed::Time;
 use seed::outcome::{Class, Outcome};
-use seed::plan::{Fired, Mask, Op, Plan, Sky, When};
+use seed::plan::{Fired, LatencyMode, Mask, Op, Plan, When};
 use seed::scenario::{Scenario, Symptom};
 
 /// While a plan has more (faults, operations) than this, dropping is retried under other
 /// interleavings before triggers and numbers are simplified.
-const GOAL: (usize, usize) = (10, 50);
+const FIRST_PASS_GOAL: (usize, usize) = (10, 50);
 /// A plan with at most this many (faults, operations) needs no second pass of dropping.
-const ENOUGH: (usize, usize) = (3, 12);
+const SECOND_PASS_GOAL: (usize, usize) = (3, 12);
 /// The number of interleavings to try per candidate in each round of dropping, for the first and
 /// the second pass.
 const ROUNDS: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
@@ -59,25 +59,25 @@ impl Failure {
             let shown = outcome.violations.iter().find(|v| expected(&v.check))?;
             return Some(Failure { check: shown.check.clone(), class: Class::Safety });
         };
-        let decides = outcome.violations.iter().find(|v| !expected(&v.check));
-        Some(Failure { check: decides.map_or("kernel".into(), |v| v.check.clone()), class })
+        let unexpected = outcome.violations.iter().find(|v| !expected(&v.check));
+        Some(Failure { check: unexpected.map_or("kernel".into(), |v| v.check.clone()), class })
     }
 }
 
 /// If `fault` was triggered by an event, returns a trigger for the last such event on one of the
 /// fault's own hosts before it fired. `outcome` must have a full trace, and `from` is the start of
 /// the load phase.
-pub fn waited(outcome: &Outcome, line: &Fired, from: Time) -> Option<When> {
-    let (word, _) = line.trigger.split_once(" #")?;
-    let before = |host: &String| {
-        let facts = outcome.trace.iter().filter(|l| l.word == word && l.host == *host);
+pub fn waited(outcome: &Outcome, fault: &Fired, from: Time) -> Option<When> {
+    let (word, _) = fault.trigger.split_once(" #")?;
+    let last_event = |host: &String| {
+        let events = outcome.trace.iter().filter(|l| l.word == word && l.host == *host);
         let moments = outcome.moments.iter().filter(|m| m.2 == word && m.1 == *host);
-        let all = facts.map(|l| l.at).chain(moments.map(|m| m.0));
-        let all: Vec<Time> = all.filter(|at| (from..=line.at).contains(at)).collect();
+        let all = events.map(|l| l.at).chain(moments.map(|m| m.0));
+        let all: Vec<Time> = all.filter(|at| (from..=fault.at).contains(at)).collect();
         all.last().map(|at| (*at, all.len() as u64, host.clone()))
     };
-    let (at, nth, on) = line.hosts.iter().filter_map(before).max()?;
-    Some(When::Event { word: word.to_string(), on: Some(on), nth, after: line.at - at })
+    let (at, nth, on) = fault.hosts.iter().filter_map(last_event).max()?;
+    Some(When::Event { word: word.to_string(), on: Some(on), nth, after: fault.at - at })
 }
 
 /// A plan and the interleaving under which it runs.
@@ -91,7 +91,7 @@ pub struct Case {
 
 /// A case that reproduced the failure, with data from its run.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct FailingCase {
     /// The plan and interleaving that failed.
     pub case: Case,
     /// The client operations that were issued before the run ended.
@@ -104,7 +104,7 @@ pub struct Seen {
     pub digest: String,
 }
 
-impl Seen {
+impl FailingCase {
     /// Returns the numbers of remaining faults and operations.
     pub fn size(&self) -> (usize, usize) {
         (self.case.plan.exact.len(), self.asked.len())
@@ -117,54 +117,60 @@ pub trait Judge {
     fn width(&self) -> usize;
     /// Runs the cases, and returns `Some` for each that reproduces the failure. Returns `None` once
     /// the budget is exhausted.
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<Seen>>>;
+    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>>;
     /// Returns event triggers that could replace the fixed times of planned faults, with the index
     /// of each fault.
     fn events(&mut self, case: &Case) -> Vec<(usize, When)>;
     /// Called when a step of the strategy has made the plan smaller.
-    fn improved(&mut self, step: &'static str, best: &Seen);
+    fn improved(&mut self, step: &'static str, best: &FailingCase);
 }
 
 /// Shrinks a failing case until no step improves it or the budget is exhausted.
-pub fn shrink(start: Seen, judge: &mut dyn Judge) -> Seen {
-    let mut work = Work { best: start, known: BTreeSet::new(), judge, spent: false, tried: 1 };
-    work.step("calm weather", Work::calm);
-    work.step("shorter load", Work::shorten);
-    for (rounds, goal) in ROUNDS.into_iter().zip([GOAL, ENOUGH]) {
+pub fn shrink(start: FailingCase, judge: &mut dyn Judge) -> FailingCase {
+    let mut work = ShrinkState {
+        best: start,
+        known_ops: BTreeSet::new(),
+        judge,
+        out_of_budget: false,
+        interleavings: 1,
+    };
+    work.step("calm weather", ShrinkState::remove_jitter);
+    work.step("shorter load", ShrinkState::shorten_load);
+    for (rounds, goal) in ROUNDS.into_iter().zip([FIRST_PASS_GOAL, SECOND_PASS_GOAL]) {
         let mut improved = false;
-        for tried in rounds {
+        for interleavings in rounds {
             let (faults, ops) = work.best.size();
-            if *tried == 1 || faults > goal.0 || ops > goal.1 {
-                work.tried = *tried;
-                improved |= work.drop_parts();
+            if *interleavings == 1 || faults > goal.0 || ops > goal.1 {
+                work.interleavings = *interleavings;
+                improved |= work.drop_faults_and_ops();
             }
         }
-        work.tried = 1;
-        if improved || goal == GOAL {
-            work.step("calm weather", Work::calm);
+        work.interleavings = 1;
+        if improved || goal == FIRST_PASS_GOAL {
+            work.step("calm weather", ShrinkState::remove_jitter);
             // Look for triggers before rounding, which moves a fault away from its event.
-            work.step("events for times", Work::wait);
-            work.step("rounder numbers", Work::narrow);
+            work.step("events for times", ShrinkState::use_event_triggers);
+            work.step("rounder numbers", ShrinkState::simplify_values);
         }
     }
     work.best
 }
 
-struct Work<'a> {
-    best: Seen,
+struct ShrinkState<'a> {
+    best: FailingCase,
     /// Every operation that any best run so far has issued. An operation mask is built over this
     /// set.
-    known: BTreeSet<Op>,
+    known_ops: BTreeSet<Op>,
     judge: &'a mut dyn Judge,
-    spent: bool,
+    out_of_budget: bool,
     /// The number of interleavings under which each candidate is tried.
-    tried: usize,
+    interleavings: usize,
 }
 
-impl Work<'_> {
+impl ShrinkState<'_> {
     /// Runs a step, and notifies the judge if it improved the plan. Returns whether it did.
     fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> bool) -> bool {
-        let improved = !self.spent && act(self);
+        let improved = !self.out_of_budget && act(self);
         if improved {
             self.judge.improved(name, &self.best);
         }
@@ -172,16 +178,16 @@ impl Work<'_> {
     }
 
     /// Repeats a step while it improves the plan, at most `limit` times.
-    fn repeat(&mut self, most: usize, step: impl Fn(&mut Self) -> bool) -> bool {
-        (0..most).take_while(|_| step(self)).count() > 0
+    fn repeat(&mut self, limit: usize, step: impl Fn(&mut Self) -> bool) -> bool {
+        (0..limit).take_while(|_| step(self)).count() > 0
     }
 
     /// Drops faults and operations until no more can be removed.
-    fn drop_parts(&mut self) -> bool {
+    fn drop_faults_and_ops(&mut self) -> bool {
         let mut improved = false;
         loop {
-            improved |= self.step("fewer faults", Work::drop_faults);
-            if !self.step("fewer operations", Work::drop_ops) {
+            improved |= self.step("fewer faults", ShrinkState::drop_faults);
+            if !self.step("fewer operations", ShrinkState::drop_ops) {
                 return improved;
             }
             improved = true;
@@ -190,24 +196,25 @@ impl Work<'_> {
 
     /// Adopts the first of `plans` that reproduces the failure as the new best, and returns its
     /// index.
-    fn first(&mut self, plans: Vec<Plan>) -> Option<usize> {
-        let own = self.best.case.weave;
-        let others = (0..).filter(|w| *w != own).take(self.tried - 1);
-        let all: Vec<u64> = std::iter::once(own).chain(others).collect();
-        let of = |(i, plan): (usize, Plan)| {
+    fn adopt_first_failing(&mut self, plans: Vec<Plan>) -> Option<usize> {
+        let current = self.best.case.weave;
+        let others = (0..).filter(|w| *w != current).take(self.interleavings - 1);
+        let all: Vec<u64> = std::iter::once(current).chain(others).collect();
+        let cases_for = |(i, plan): (usize, Plan)| {
             let one = |w: &u64| (i, Case { plan: plan.clone(), weave: *w });
             all.iter().map(one).collect::<Vec<_>>()
         };
-        let cases: Vec<(usize, Case)> = plans.into_iter().enumerate().flat_map(of).collect();
+        let cases: Vec<(usize, Case)> = plans.into_iter().enumerate().flat_map(cases_for).collect();
         for batch in cases.chunks(self.judge.width().max(1)) {
             let candidates: Vec<Case> = batch.iter().map(|(_, case)| case.clone()).collect();
-            let Some(seen) = self.judge.judge(&candidates) else {
-                self.spent = true;
+            let Some(results) = self.judge.judge(&candidates) else {
+                self.out_of_budget = true;
                 return None;
             };
-            let won = seen.into_iter().zip(batch).find_map(|(seen, (i, _))| Some((seen?, *i)));
-            if let Some((seen, i)) = won {
-                self.best = seen;
+            let winner =
+                results.into_iter().zip(batch).find_map(|(results, (i, _))| Some((results?, *i)));
+            if let Some((results, i)) = winner {
+                self.best = results;
                 return Some(i);
             }
         }
@@ -215,60 +222,60 @@ impl Work<'_> {
     }
 
     /// Adopts `plan` as the new best if it reproduces the failure, and returns whether it did.
-    fn takes(&mut self, plan: Plan) -> bool {
-        self.first(vec![plan]).is_some()
+    fn try_adopt(&mut self, plan: Plan) -> bool {
+        self.adopt_first_failing(vec![plan]).is_some()
     }
 
     fn plan(&self) -> Plan {
         self.best.case.plan.clone()
     }
 
-    fn calm(&mut self) -> bool {
+    fn remove_jitter(&mut self) -> bool {
         let plan = self.plan();
-        plan.sky != Sky::Calm && self.takes(Plan { sky: Sky::Calm, ..plan })
+        plan.sky != LatencyMode::Calm && self.try_adopt(Plan { sky: LatencyMode::Calm, ..plan })
     }
 
     /// Tries to end the load phase after an eighth, a quarter, a half or three quarters of its
     /// length.
-    fn shorten(&mut self) -> bool {
+    fn shorten_load(&mut self) -> bool {
         self.repeat(usize::MAX, |work| {
             let plan = work.plan();
             let load = work.best.load;
             let shorter = [1, 2, 4, 6].map(|n| Some(load / 8 * n).filter(|ns| *ns > 1_000_000));
             let plans = shorter.into_iter().flatten();
             let plans = plans.map(|ns| Plan { load: Some(ns), ..plan.clone() }).collect();
-            !work.spent && work.first(plans).is_some()
+            !work.out_of_budget && work.adopt_first_failing(plans).is_some()
         })
     }
 
     fn drop_faults(&mut self) -> bool {
-        let lines = self.plan().exact;
-        let build = |plan: &Plan, lines: &[Fired]| Plan { exact: lines.to_vec(), ..plan.clone() };
-        self.reduce(lines, &build, &|_, _| true)
+        let faults = self.plan().exact;
+        let build = |plan: &Plan, faults: &[Fired]| Plan { exact: faults.to_vec(), ..plan.clone() };
+        self.reduce(faults, &build, &|_, _| true)
     }
 
     /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
         // An operation that a `Mask::Keeps` omits is never issued, and all others are in this set.
-        self.known.extend(self.best.asked.iter().copied());
-        let known = self.known.clone();
+        self.known_ops.extend(self.best.asked.iter().copied());
+        let known = self.known_ops.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<Op>]| {
             let kept = groups.iter().flatten().copied().collect();
             Plan { mask: Mask::keeping(&kept, &known), ..plan.clone() }
         };
         // Operations that the run no longer issues can be dropped without testing.
-        let asked = |op: &BTreeSet<Op>, seen: &Seen| !op.is_disjoint(&seen.asked);
+        let was_issued = |op: &BTreeSet<Op>, seen: &FailingCase| !op.is_disjoint(&seen.asked);
         let kept = &self.best.asked;
         let clients: BTreeSet<u64> = kept.iter().map(|op| op.0).collect();
-        let of = |client: u64| kept.iter().filter(|op| op.0 == client).copied().collect();
-        let groups: Vec<BTreeSet<Op>> = clients.into_iter().map(of).collect();
+        let ops_of = |client: u64| kept.iter().filter(|op| op.0 == client).copied().collect();
+        let groups: Vec<BTreeSet<Op>> = clients.into_iter().map(ops_of).collect();
         if groups.is_empty() {
             return false;
         }
-        let improved = self.reduce(groups, &build, &asked);
+        let improved = self.reduce(groups, &build, &was_issued);
         let kept = &self.best.asked;
         let singles: Vec<BTreeSet<Op>> = kept.iter().map(|op| BTreeSet::from([*op])).collect();
-        self.reduce(singles, &build, &asked) || improved
+        self.reduce(singles, &build, &was_issued) || improved
     }
 
     /// Delta debugging: tries to remove all parts, then halves, quarters and so on down to single
@@ -278,14 +285,14 @@ impl Work<'_> {
         &mut self,
         mut parts: Vec<T>,
         build: &dyn Fn(&Plan, &[T]) -> Plan,
-        stays: &dyn Fn(&T, &Seen) -> bool,
+        is_relevant: &dyn Fn(&T, &FailingCase) -> bool,
     ) -> bool {
         let mut improved = false;
         let mut size = parts.len();
-        while size > 0 && !self.spent {
+        while size > 0 && !self.out_of_budget {
             let mut at = 0;
             let mut dropped = false;
-            while at < parts.len() && !self.spent {
+            while at < parts.len() && !self.out_of_budget {
                 let plan = self.plan();
                 let starts: Vec<usize> =
                     (at..parts.len()).step_by(size).take(self.judge.width().max(1)).collect();
@@ -293,14 +300,15 @@ impl Work<'_> {
                     let to = (from + size).min(parts.len());
                     build(&plan, &[&parts[..*from], &parts[to..]].concat())
                 };
-                match self.first(starts.iter().map(without).collect()) {
+                match self.adopt_first_failing(starts.iter().map(without).collect()) {
                     Some(i) => {
                         at = starts[i];
                         parts.drain(at..(at + size).min(parts.len()));
                         // The parts before `at` have been tried. Move `at` back by the number of
                         // them that are dropped.
-                        let gone = parts[..at].iter().filter(|p| !stays(p, &self.best)).count();
-                        parts.retain(|p| stays(p, &self.best));
+                        let gone =
+                            parts[..at].iter().filter(|p| !is_relevant(p, &self.best)).count();
+                        parts.retain(|p| is_relevant(p, &self.best));
                         at -= gone;
                         (improved, dropped) = (true, true);
                     }
@@ -316,7 +324,7 @@ impl Work<'_> {
     }
 
     /// Counts the other interleavings under which a case also fails.
-    fn elsewhere(&mut self, case: &Case) -> usize {
+    fn robustness(&mut self, case: &Case) -> usize {
         let others = (0..).filter(|w| *w != case.weave).take(INTERLEAVINGS);
         let cases: Vec<Case> =
             others.map(|weave| Case { weave, plan: case.plan.clone() }).collect();
@@ -324,7 +332,7 @@ impl Work<'_> {
         for batch in cases.chunks(self.judge.width().max(1)) {
             match self.judge.judge(batch) {
                 Some(seen) => count += seen.iter().flatten().count(),
-                None => self.spent = true,
+                None => self.out_of_budget = true,
             }
         }
         count
@@ -332,24 +340,24 @@ impl Work<'_> {
 
     /// Replaces a fault's fixed time with an event trigger if the plan then fails under more
     /// interleavings.
-    fn wait(&mut self) -> bool {
+    fn use_event_triggers(&mut self) -> bool {
         let case = self.best.case.clone();
-        let mut sturdy = self.elsewhere(&case);
+        let mut best_score = self.robustness(&case);
         let mut improved = false;
         for (i, when) in self.judge.events(&case) {
-            if self.spent || sturdy == INTERLEAVINGS {
+            if self.out_of_budget || best_score == INTERLEAVINGS {
                 break;
             }
             let before = self.best.clone();
             let mut plan = self.plan();
             plan.exact[i].when = Some(when);
-            if !self.takes(plan) {
+            if !self.try_adopt(plan) {
                 continue;
             }
             let case = self.best.case.clone();
-            let now = self.elsewhere(&case);
-            if now > sturdy && !self.spent {
-                (sturdy, improved) = (now, true);
+            let score = self.robustness(&case);
+            if score > best_score && !self.out_of_budget {
+                (best_score, improved) = (score, true);
             } else {
                 self.best = before;
             }

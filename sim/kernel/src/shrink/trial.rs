@@ -11,7 +11,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{Case, Failure, Seen, waited};
+use super::strategy::{Case, FailingCase, Failure, waited};
 
 /// The settings for running candidates, and the failure that they must reproduce.
 pub(super) struct Trial {
@@ -39,16 +39,16 @@ impl Trial {
     }
 
     /// Runs the case; `None` unless it fails in the same way.
-    pub fn try_case(&self, case: &Case) -> Option<Seen> {
+    pub fn try_case(&self, case: &Case) -> Option<FailingCase> {
         let outcome = self.run(case, Trace::Ops)?;
-        let alike = [self.verdict, Verdict::Shown].contains(&outcome.verdict);
-        if !alike || Failure::of(&outcome, &self.scenario).as_ref() != Some(&self.failure) {
+        let same_verdict = [self.verdict, Verdict::Shown].contains(&outcome.verdict);
+        if !same_verdict || Failure::of(&outcome, &self.scenario).as_ref() != Some(&self.failure) {
             return None;
         }
         let head = &self.scenario.head;
         let load = outcome.virtual_ns.saturating_sub(nanos(head.boot));
         let max_load = nanos(head.duration).min(case.plan.load.unwrap_or(u64::MAX));
-        Some(Seen {
+        Some(FailingCase {
             case: case.clone(),
             asked: outcome.asked.iter().copied().collect(),
             load: load.min(max_load),

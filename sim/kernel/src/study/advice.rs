@@ -17,8 +17,8 @@
 
 use super::column::{figure, shown_in};
 use super::definition::{Constraint, Recommend, Study};
-use super::design::spoken;
-use super::statistics::{Estimate, Summary, difference, removed};
+use super::design::humanise_value;
+use super::statistics::{Estimate, Summary, difference, percent_reduction};
 use seed::check::Unit;
 
 /// The measurements of one cell of a study.
@@ -99,11 +99,11 @@ impl Table {
             let needs = [Unit::Time, Unit::Bytes].contains(&unit) && column.per.is_none();
             let needs = needs.then_some(unit);
             let name = &column.name;
-            let told = column.unit(unit);
+            let unit_name = column.unit(unit);
             let wrong = c.unit != needs && !(c.unit.is_none() && c.bound == 0.0);
             wrong.then(|| {
                 format!(
-                    "constraint `{}`: the bound has the wrong unit; {name} is measured in {told}",
+                    "constraint `{}`: the bound has the wrong unit; {name} is measured in {unit_name}",
                     c.text
                 )
             })
@@ -118,33 +118,34 @@ impl Table {
     }
 
     /// Whether a cell has measurements that meet every constraint.
-    fn keeps(&self, study: &Study, cell: usize) -> bool {
-        let kept = |c: &Constraint| self.cells[cell].mean(c.column).is_some_and(|m| c.holds(m));
-        study.constraints.iter().all(kept)
+    fn meets_constraints(&self, study: &Study, cell: usize) -> bool {
+        let is_met = |c: &Constraint| self.cells[cell].mean(c.column).is_some_and(|m| c.holds(m));
+        study.constraints.iter().all(is_met)
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.
     pub fn front(&self, study: &Study) -> Vec<bool> {
         let by = study.recommend.as_ref().map_or(&[][..], |r| &r.by);
-        let keeps: Vec<bool> = (0..self.cells.len()).map(|i| self.keeps(study, i)).collect();
+        let feasible: Vec<bool> =
+            (0..self.cells.len()).map(|i| self.meets_constraints(study, i)).collect();
         let means: Vec<Option<Vec<f64>>> = self
             .cells
             .iter()
             .map(|c| study.minimise.iter().map(|m| c.mean(*m)).collect())
             .collect();
-        let beats = |a: usize, b: usize| {
+        let dominates = |a: usize, b: usize| {
             let (Some(x), Some(y)) = (&means[a], &means[b]) else { return false };
             let no_worse = x.iter().zip(y).all(|(x, y)| x <= y);
-            keeps[a] && self.alike(a, b, by) && no_worse && x != y
+            feasible[a] && self.same_group(a, b, by) && no_worse && x != y
         };
         let on_front = |b: usize| {
-            let stands = !study.minimise.is_empty() && keeps[b] && means[b].is_some();
-            stands && !(0..self.cells.len()).any(|a| beats(a, b))
+            let is_candidate = !study.minimise.is_empty() && feasible[b] && means[b].is_some();
+            is_candidate && !(0..self.cells.len()).any(|a| dominates(a, b))
         };
         (0..self.cells.len()).map(on_front).collect()
     }
 
-    fn alike(&self, a: usize, b: usize, by: &[usize]) -> bool {
+    fn same_group(&self, a: usize, b: usize, by: &[usize]) -> bool {
         by.iter().all(|p| self.cells[a].params[*p] == self.cells[b].params[*p])
     }
 
@@ -153,11 +154,11 @@ impl Table {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
         for first in 0..self.cells.len() {
-            let alike = |i: &usize| self.alike(first, *i, &recommend.by);
-            if (0..first).any(|i| alike(&i)) {
+            let in_group = |i: &usize| self.same_group(first, *i, &recommend.by);
+            if (0..first).any(|i| in_group(&i)) {
                 continue;
             }
-            let group: Vec<usize> = (0..self.cells.len()).filter(alike).collect();
+            let group: Vec<usize> = (0..self.cells.len()).filter(in_group).collect();
             let name =
                 |p: &usize| (study.params[*p].name.clone(), self.cells[first].params[*p].clone());
             let names = recommend.by.iter().map(name).collect();
@@ -174,33 +175,42 @@ impl Table {
         group: &[usize],
     ) -> Advice {
         let column = recommend.minimise;
-        let keeps = |i: &&usize| self.keeps(study, **i);
+        let is_feasible = |i: &&usize| self.meets_constraints(study, **i);
         let mut ranked: Vec<(f64, usize)> = group
             .iter()
-            .filter(keeps)
+            .filter(is_feasible)
             .filter_map(|i| Some((self.cells[*i].mean(column)?, *i)))
             .collect();
         ranked.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
-        let head: String = names.iter().map(|(n, v)| format!("{n} {}: ", spoken(v))).collect();
+        let prefix: String =
+            names.iter().map(|(n, v)| format!("{n} {}: ", humanise_value(v))).collect();
         let Some((_, best)) = ranked.first().copied() else {
-            let text = format!("{head}{}.", self.why_none(study, column, group));
+            let text = format!("{prefix}{}.", self.why_none(study, column, group));
             return Advice { group: names, cell: None, as_good: Vec::new(), text };
         };
-        let told = self.differing(study, best, group, &recommend.by);
-        let mut text = format!("{head}{told}.");
-        for doubt in self.doubts(study, best) {
-            text.push_str(&format!(" {doubt}"));
+        let label = self.distinguishing_label(study, best, group, &recommend.by);
+        let mut text = format!("{prefix}{label}.");
+        for caveat in self.caveats(study, best) {
+            text.push_str(&format!(" {caveat}"));
         }
         let others: Vec<usize> = ranked[1..].iter().map(|(_, cell)| *cell).collect();
-        let alike = |i: &usize| self.gap(column, best, *i).is_some_and(|gap| gap.may_be_zero());
-        let as_good: Vec<usize> = others.iter().copied().filter(alike).collect();
+        let is_tied = |i: &usize| {
+            self.paired_difference(column, best, *i).is_some_and(|gap| gap.may_be_zero())
+        };
+        let as_good: Vec<usize> = others.iter().copied().filter(is_tied).collect();
         if !as_good.is_empty() {
-            text.push_str(&format!(" {}", self.equals(study, recommend, (best, &as_good), group)));
+            text.push_str(&format!(
+                " {}",
+                self.describe_ties(study, recommend, (best, &as_good), group)
+            ));
         } else if let Some(next) = others.first() {
-            text.push_str(&format!(" {}", self.margin(study, recommend, (best, *next), group)));
+            text.push_str(&format!(
+                " {}",
+                self.describe_margin(study, recommend, (best, *next), group)
+            ));
         }
         for row in &recommend.against {
-            if let Some(step) = self.step(study, recommend, row, best) {
+            if let Some(step) = self.describe_tradeoff(study, recommend, row, best) {
                 text.push_str(&format!(" {step}"));
             }
         }
@@ -208,13 +218,13 @@ impl Table {
     }
 
     /// Estimates the mean of `to` minus the mean of `from` in a column, paired by seed.
-    fn gap(&self, column: usize, from: usize, to: usize) -> Option<Estimate> {
+    fn paired_difference(&self, column: usize, from: usize, to: usize) -> Option<Estimate> {
         difference(&self.cells[from].pairs(&self.cells[to], column))
     }
 
     /// Describes the cells that do not differ significantly from the best, each with its difference
     /// unless that is zero.
-    fn equals(
+    fn describe_ties(
         &self,
         study: &Study,
         recommend: &Recommend,
@@ -223,10 +233,15 @@ impl Table {
     ) -> String {
         let column = recommend.minimise;
         let one = |cell: &usize| {
-            let told = self.differing(study, *cell, group, &recommend.by);
-            match self.gap(column, best, *cell).filter(|gap| (gap.low, gap.high) != (0.0, 0.0)) {
-                Some(gap) => format!("{told} ({})", self.amount(study, column, gap, Sign::Shown)),
-                None => told,
+            let label = self.distinguishing_label(study, *cell, group, &recommend.by);
+            match self
+                .paired_difference(column, best, *cell)
+                .filter(|gap| (gap.low, gap.high) != (0.0, 0.0))
+            {
+                Some(gap) => {
+                    format!("{label} ({})", self.format_estimate(study, column, gap, Sign::Shown))
+                }
+                None => label,
             }
         };
         let all: Vec<String> = as_good.iter().map(one).collect();
@@ -241,7 +256,7 @@ impl Table {
         if let Some(absent) = absent.next() {
             return format!("no run measured {}", study.columns[absent].name);
         }
-        if group.iter().any(|i| self.keeps(study, *i)) {
+        if group.iter().any(|i| self.meets_constraints(study, *i)) {
             let name = &study.columns[column].name;
             return format!("no run measured {name} in the cells that meet the constraints");
         }
@@ -250,26 +265,26 @@ impl Table {
 
     /// Describes each constraint that a cell's mean meets, but whose bound is inside the mean's
     /// confidence interval.
-    fn doubts(&self, study: &Study, cell: usize) -> Vec<String> {
-        let doubt = |c: &Constraint| {
+    fn caveats(&self, study: &Study, cell: usize) -> Vec<String> {
+        let caveat = |c: &Constraint| {
             let s = self.cells[cell].summaries[c.column].as_ref()?;
             let [low, high] = s.ci;
             if c.holds(low) && c.holds(high) {
                 return None;
             }
             let mean = Estimate { value: s.mean, low, high, seeds: s.seeds };
-            let amount = self.amount(study, c.column, mean, Sign::Left);
+            let amount = self.format_estimate(study, c.column, mean, Sign::Omitted);
             let name = study.columns[c.column].spoken();
             Some(format!(
                 "There are too few seeds to confirm {}: the mean of {name} is {amount}.",
                 c.text
             ))
         };
-        study.constraints.iter().filter_map(doubt).collect()
+        study.constraints.iter().filter_map(caveat).collect()
     }
 
     /// Describes the margin between the best cell and the next best.
-    fn margin(
+    fn describe_margin(
         &self,
         study: &Study,
         recommend: &Recommend,
@@ -277,20 +292,20 @@ impl Table {
         group: &[usize],
     ) -> String {
         let column = recommend.minimise;
-        let told = self.differing(study, next, group, &recommend.by);
+        let label = self.distinguishing_label(study, next, group, &recommend.by);
         let name = study.columns[column].spoken();
-        let Some(gap) = self.gap(column, best, next) else {
-            return format!("It cannot be compared with {told}, because no seed measured both.");
+        let Some(gap) = self.paired_difference(column, best, next) else {
+            return format!("It cannot be compared with {label}, because no seed measured both.");
         };
-        let doubt =
+        let caveat =
             if gap.has_interval() { "" } else { " (too few seeds for a confidence interval)" };
-        let gap = self.amount(study, column, gap, Sign::Shown);
-        format!("The next best, {told}, differs in {name} by {gap}{doubt}.")
+        let gap = self.format_estimate(study, column, gap, Sign::Shown);
+        format!("The next best, {label}, differs in {name} by {gap}{caveat}.")
     }
 
     /// Describes the cost and benefit of moving from a baseline to the recommended cell. The
     /// baseline is the recommended cell with the values in `row` substituted.
-    fn step(
+    fn describe_tradeoff(
         &self,
         study: &Study,
         recommend: &Recommend,
@@ -299,8 +314,8 @@ impl Table {
     ) -> Option<String> {
         let to = &self.cells[best];
         // Skip a baseline whose values belong to another group.
-        let foreign = |p: &usize| row[*p].as_ref().is_some_and(|v| *v != to.params[*p]);
-        if recommend.by.iter().any(foreign) {
+        let in_other_group = |p: &usize| row[*p].as_ref().is_some_and(|v| *v != to.params[*p]);
+        if recommend.by.iter().any(in_other_group) {
             return None;
         }
         let wanted: Vec<&String> =
@@ -311,17 +326,17 @@ impl Table {
         }
         let differ: Vec<usize> =
             (0..to.params.len()).filter(|p| self.cells[from].params[*p] != to.params[*p]).collect();
-        let a = self.told(study, from, &differ);
+        let a = self.format_params(study, from, &differ);
         let b = match differ[..] {
-            [one] => spoken(&to.params[one]),
-            _ => self.told(study, best, &differ),
+            [one] => humanise_value(&to.params[one]),
+            _ => self.format_params(study, best, &differ),
         };
         let mut parts = Vec::new();
         if let Some(price) = recommend.price {
-            parts.extend(self.price(study, price, (from, best)));
+            parts.extend(self.describe_cost(study, price, (from, best)));
         }
         if let Some(gain) = recommend.gain {
-            parts.extend(self.gain(study, gain, (from, best)));
+            parts.extend(self.describe_benefit(study, gain, (from, best)));
         }
         let broken = self.broken(study, from);
         let broken: Vec<&str> = broken.iter().map(|c| c.text.as_str()).collect();
@@ -335,46 +350,59 @@ impl Table {
         Some(format!("Going from {a} to {b} {}.", parts.join(" and ")))
     }
 
-    fn price(&self, study: &Study, column: usize, (from, to): (usize, usize)) -> Option<String> {
+    fn describe_cost(
+        &self,
+        study: &Study,
+        column: usize,
+        (from, to): (usize, usize),
+    ) -> Option<String> {
         let name = study.columns[column].spoken();
-        let gap = self.gap(column, from, to)?;
+        let gap = self.paired_difference(column, from, to)?;
         Some(if gap.value == 0.0 && gap.may_be_zero() {
             format!("leaves {name} unchanged")
         } else if gap.may_be_zero() {
-            let told = self.amount(study, column, gap, Sign::Shown);
-            format!("does not change {name} significantly ({told})")
+            let change = self.format_estimate(study, column, gap, Sign::Shown);
+            format!("does not change {name} significantly ({change})")
         } else if gap.value > 0.0 {
-            format!("changes {name} by {}", self.amount(study, column, gap, Sign::Shown))
+            format!("changes {name} by {}", self.format_estimate(study, column, gap, Sign::Shown))
         } else {
-            format!("reduces {name} by {}", self.amount(study, column, gap.reversed(), Sign::Left))
+            format!(
+                "reduces {name} by {}",
+                self.format_estimate(study, column, gap.reversed(), Sign::Omitted)
+            )
         })
     }
 
-    fn gain(&self, study: &Study, column: usize, (from, to): (usize, usize)) -> Option<String> {
+    fn describe_benefit(
+        &self,
+        study: &Study,
+        column: usize,
+        (from, to): (usize, usize),
+    ) -> Option<String> {
         let name = study.columns[column].spoken();
         let pairs = self.cells[from].pairs(&self.cells[to], column);
-        let Some(share) = removed(&pairs) else {
+        let Some(reduction) = percent_reduction(&pairs) else {
             let gap = difference(&pairs)?;
             if pairs.iter().all(|p| *p == (0.0, 0.0)) {
                 return Some(format!("leaves {name} at zero"));
             }
-            let told = self.amount(study, column, gap, Sign::Shown);
-            return Some(format!("changes {name} by {told}"));
+            let change = self.format_estimate(study, column, gap, Sign::Shown);
+            return Some(format!("changes {name} by {change}"));
         };
         let percent = |e: Estimate| {
-            let [value, low, high] = [e.value, e.low, e.high].map(whole);
+            let [value, low, high] = [e.value, e.low, e.high].map(round_percent);
             if e.has_interval() { format!("{value}% [{low}, {high}]") } else { format!("{value}%") }
         };
-        Some(if share.may_be_zero() {
-            format!("does not change {name} significantly ({})", percent(share))
-        } else if share.value > 0.0 {
-            format!("reduces {name} by {}", percent(share))
+        Some(if reduction.may_be_zero() {
+            format!("does not change {name} significantly ({})", percent(reduction))
+        } else if reduction.value > 0.0 {
+            format!("reduces {name} by {}", percent(reduction))
         } else {
-            format!("increases {name} by {}", percent(share.reversed()))
+            format!("increases {name} by {}", percent(reduction.reversed()))
         })
     }
 
-    fn amount(&self, study: &Study, column: usize, e: Estimate, sign: Sign) -> String {
+    fn format_estimate(&self, study: &Study, column: usize, e: Estimate, sign: Sign) -> String {
         let greatest = [e.value, e.low, e.high].into_iter().map(f64::abs).fold(0.0, f64::max);
         let (unit, scale) = shown_in(&self.unit(study, column), greatest);
         let [value, low, high] = [e.value, e.low, e.high].map(|v| figure(v / scale));
@@ -387,7 +415,13 @@ impl Table {
     }
 
     /// Labels a cell with the values of the parameters that vary within its group.
-    fn differing(&self, study: &Study, cell: usize, group: &[usize], by: &[usize]) -> String {
+    fn distinguishing_label(
+        &self,
+        study: &Study,
+        cell: usize,
+        group: &[usize],
+        by: &[usize],
+    ) -> String {
         let varies = |p: &usize| {
             let values = group.iter().map(|i| &self.cells[*i].params[*p]);
             !by.contains(p) && values.clone().any(|v| *v != self.cells[group[0]].params[*p])
@@ -396,20 +430,20 @@ impl Table {
         if varying.is_empty() {
             "the only cell".to_string()
         } else {
-            self.told(study, cell, &varying)
+            self.format_params(study, cell, &varying)
         }
     }
 
     /// Formats the names and values of the given parameters of a cell.
-    fn told(&self, study: &Study, cell: usize, params: &[usize]) -> String {
-        let value = |p: &usize| spoken(&self.cells[cell].params[*p]);
+    fn format_params(&self, study: &Study, cell: usize, params: &[usize]) -> String {
+        let value = |p: &usize| humanise_value(&self.cells[cell].params[*p]);
         let named = |p: &usize| format!("{} {}", study.params[*p].name.replace('_', " "), value(p));
         params.iter().map(named).collect::<Vec<_>>().join(", ")
     }
 }
 
 /// Rounds a percentage to an integer, without a negative zero.
-fn whole(percent: f64) -> String {
+fn round_percent(percent: f64) -> String {
     let text = format!("{percent:.0}");
     if text == "-0" { "0".to_string() } else { text }
 }
@@ -418,5 +452,5 @@ fn whole(percent: f64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sign {
     Shown,
-    Left,
+    Omitted,
 }

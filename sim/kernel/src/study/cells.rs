@@ -32,7 +32,7 @@ pub struct LoadedStudy {
     /// The parameter values of each cell.
     pub cells: Vec<Vec<String>>,
     /// All `--set` arguments, as given on the command line.
-    pub typed: Vec<(String, String)>,
+    pub given_sets: Vec<(String, String)>,
     /// The `--set` arguments that are scenario keys rather than parameters.
     sets: Vec<(String, String)>,
 }
@@ -60,10 +60,10 @@ impl LoadedStudy {
         }
         // An error in the scenario is reported later, for the first cell.
         if let Ok(scenario) = session.scenario(&study.scenario, &[]) {
-            clash(&study, &scenario, &others)?;
+            check_conflicts(&study, &scenario, &others)?;
         }
         let cells = study.cells(&fixed);
-        Ok(LoadedStudy { study, cells, typed: sets.to_vec(), sets: others })
+        Ok(LoadedStudy { study, cells, given_sets: sets.to_vec(), sets: others })
     }
 
     /// Returns the scenario keys that a cell sets. The command line takes precedence over the study
@@ -76,24 +76,24 @@ impl LoadedStudy {
     pub fn scenario(&self, session: &Session, cell: usize) -> Result<Arc<Scenario>, Error> {
         let values = &self.cells[cell];
         let sets = self.sets_of(cell);
-        session.scenario(&self.study.scenario, &sets).map_err(|failure| {
-            if let Some(text) = self.param_meant(&failure.text) {
-                return Error::new(failure.code, text);
+        session.scenario(&self.study.scenario, &sets).map_err(|error| {
+            if let Some(text) = self.suggest_param(&error.text) {
+                return Error::new(error.code, text);
             }
             let labels = self.labels(values).join(" ");
-            match self.written(&failure.text) {
+            match self.locate_error(&error.text) {
                 Some((place, text)) if place.starts_with("--") => {
                     Error::usage(format!("{place}: {text}"))
                 }
-                Some((place, text)) if failure.code == exit::USAGE => {
+                Some((place, text)) if error.code == exit::USAGE => {
                     Error::data(format!("{place}: {text}"))
                 }
                 Some((place, text)) => {
-                    Error::new(failure.code, format!("{place}: cell {labels}: {text}"))
+                    Error::new(error.code, format!("{place}: cell {labels}: {text}"))
                 }
                 None => {
-                    let text = format!("{}: cell {labels}: {}", self.study.name, failure.text);
-                    Error::new(failure.code, text)
+                    let text = format!("{}: cell {labels}: {}", self.study.name, error.text);
+                    Error::new(error.code, text)
                 }
             }
         })
@@ -102,28 +102,28 @@ impl LoadedStudy {
     /// Attributes the error `text` to the study's definition, if that names an unknown scenario or
     /// sets the offending key or value. Returns the location and the message, or `None` if the
     /// error is not the definition's, such as one from `--set`.
-    fn written(&self, text: &str) -> Option<(String, String)> {
+    fn locate_error(&self, text: &str) -> Option<(String, String)> {
         if text.starts_with("unknown scenario `") {
             return Some((self.study.place.clone(), text.to_string()));
         }
         let text = &text.strip_prefix("--set: ")?.replace("--set: ", "");
-        let names = |key: &str| {
+        let mentions = |key: &str| {
             let full = text.strip_prefix(key).is_some_and(|rest| rest.starts_with(':'));
             full || text.contains(&format!("`{key}`"))
         };
-        let typed = |name: &str| self.typed.iter().any(|(key, _)| key == name);
-        if self.sets.iter().any(|(key, _)| names(key)) {
+        let was_given = |name: &str| self.given_sets.iter().any(|(key, _)| key == name);
+        if self.sets.iter().any(|(key, _)| mentions(key)) {
             return None;
         }
-        let own = self.study.params.iter().find(|p| p.keys.iter().any(|k| names(k)));
+        let owner = self.study.params.iter().find(|p| p.keys.iter().any(|k| mentions(k)));
         // If `--set` fixed the parameter, a bad value comes from the command line, but a bad key
         // still comes from the file.
-        let value = |name: &str| typed(name) && !text.contains("unknown key `");
-        match own {
-            Some(param) if value(&param.name) => None,
+        let is_given_value = |name: &str| was_given(name) && !text.contains("unknown key `");
+        match owner {
+            Some(param) if is_given_value(&param.name) => None,
             Some(param) => Some((param.place.clone(), text.to_string())),
             None => {
-                let set = self.study.sets.iter().any(|(key, _)| names(key));
+                let set = self.study.sets.iter().any(|(key, _)| mentions(key));
                 set.then(|| (self.study.sets_place.clone(), text.to_string()))
             }
         }
@@ -131,7 +131,7 @@ impl LoadedStudy {
 
     /// If the error `text` is about an unknown `--set` key that resembles a parameter, returns a
     /// message that suggests the parameter.
-    fn param_meant(&self, text: &str) -> Option<String> {
+    fn suggest_param(&self, text: &str) -> Option<String> {
         let params = || self.study.params.iter().map(|p| p.name.as_str());
         let unknown =
             self.sets.iter().find(|(k, _)| text.contains(&format!("unknown key `{k}`")))?;
@@ -165,13 +165,17 @@ impl LoadedStudy {
 
 /// Rejects a `--set` or `--vary` key that a parameter also sets, under any spelling. One of the two
 /// would have no effect, and the table would not show that.
-fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Result<(), Error> {
-    let whole = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
+fn check_conflicts(
+    study: &Study,
+    scenario: &Scenario,
+    sets: &[(String, String)],
+) -> Result<(), Error> {
+    let full_key = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
     let varied = params().filter(|(_, param)| param.place == "--vary");
     let varied = varied.flat_map(|(at, param)| param.keys.iter().map(move |key| (Some(at), key)));
     for (own, key) in sets.iter().map(|(key, _)| (None, key)).chain(varied) {
-        let sets_it = |param: &Param| param.keys.iter().any(|k| whole(k) == whole(key));
+        let sets_it = |param: &Param| param.keys.iter().any(|k| full_key(k) == full_key(key));
         if let Some((_, param)) = params().find(|(at, param)| Some(*at) != own && sets_it(param)) {
             return Err(Error::usage(format!(
                 "{}: `{key}` is set by every cell of study {}; use its parameter `{}` instead",

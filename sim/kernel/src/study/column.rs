@@ -39,17 +39,17 @@ pub type Datum = (u64, Unit);
 impl Column {
     /// Parses `METRIC`, `METRIC / hour` or `METRIC / second`.
     pub fn parse(name: &str, text: &str) -> Result<Column, String> {
-        let (word, per) = match text.split_once('/') {
+        let (metric, per) = match text.split_once('/') {
             None => (text.trim(), None),
-            Some((word, per)) => match per.trim() {
-                "hour" => (word.trim(), Some(Per::Hour)),
-                "second" => (word.trim(), Some(Per::Second)),
+            Some((metric, per)) => match per.trim() {
+                "hour" => (metric.trim(), Some(Per::Hour)),
+                "second" => (metric.trim(), Some(Per::Second)),
                 other => {
                     return Err(format!("unknown rate `/ {other}`; use `/ hour` or `/ second`"));
                 }
             },
         };
-        Ok(Column { name: name.to_string(), word: word.to_string(), per })
+        Ok(Column { name: name.to_string(), word: metric.to_string(), per })
     }
 
     /// Converts a raw value to the column's unit. Returns `None` for a rate if the `load` duration
@@ -71,8 +71,8 @@ impl Column {
             Some(Per::Hour) => "h",
             Some(Per::Second) => "s",
         };
-        let word = if unit == Unit::Count { "1" } else { unit.word() };
-        format!("{word}/{per}")
+        let numerator = if unit == Unit::Count { "1" } else { unit.word() };
+        format!("{numerator}/{per}")
     }
 
     /// The column's name with spaces instead of underscores, for use in a sentence.
@@ -84,13 +84,13 @@ impl Column {
 /// Formats a number with three significant digits and no unit. A number that rounds to zero has no
 /// sign.
 pub fn figure(value: f64) -> String {
-    let size = value.abs();
-    match size {
+    let magnitude = value.abs();
+    match magnitude {
         0.0 => "0".to_string(),
-        _ if size < 0.0005 => "0.000".to_string(),
-        _ if size >= 99.95 => format!("{value:.0}"),
-        _ if size >= 9.995 => format!("{value:.1}"),
-        _ if size >= 0.9995 => format!("{value:.2}"),
+        _ if magnitude < 0.0005 => "0.000".to_string(),
+        _ if magnitude >= 99.95 => format!("{value:.0}"),
+        _ if magnitude >= 9.995 => format!("{value:.1}"),
+        _ if magnitude >= 0.9995 => format!("{value:.2}"),
         _ => format!("{value:.3}"),
     }
 }
@@ -102,10 +102,10 @@ pub fn shown_in(unit: &str, greatest: f64) -> (String, f64) {
         return (unit.replacen("ms", "s", 1), 1e3);
     }
     let Some(rest) = unit.strip_prefix("bytes") else {
-        let plain = ["count", "ratio"].contains(&unit);
-        return (if plain { String::new() } else { unit.replace("1/", "/") }, 1.0);
+        let is_unitless = ["count", "ratio"].contains(&unit);
+        return (if is_unitless { String::new() } else { unit.replace("1/", "/") }, 1.0);
     };
     let scales = [("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
-    let (word, scale) = scales.into_iter().find(|s| greatest >= s.1).unwrap_or(("B", 1.0));
-    (format!("{word}{rest}"), scale)
+    let (symbol, scale) = scales.into_iter().find(|s| greatest >= s.1).unwrap_or(("B", 1.0));
+    (format!("{symbol}{rest}"), scale)
 }

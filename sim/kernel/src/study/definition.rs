@@ -119,8 +119,9 @@ impl Study {
     /// Returns the scenario keys and values of a cell: first those common to all cells, then those
     /// of its parameters.
     pub fn sets_of(&self, cell: &[String]) -> Vec<(String, String)> {
-        let own = self.params.iter().zip(cell);
-        let own = own.flat_map(|(p, value)| p.keys.iter().map(|k| (k.clone(), value.clone())));
-        self.sets.iter().cloned().chain(own).collect()
+        let cell_sets = self.params.iter().zip(cell);
+        let cell_sets =
+            cell_sets.flat_map(|(p, value)| p.keys.iter().map(|k| (k.clone(), value.clone())));
+        self.sets.iter().cloned().chain(cell_sets).collect()
     }
 }

@@ -45,37 +45,42 @@ impl Design {
     /// single value.
     pub fn cells(&self, params: &[Param], fixed: &[(usize, String)]) -> Vec<Vec<String>> {
         // As with other settings, the last value given wins.
-        let value = |param| fixed.iter().rev().find(|(at, _)| *at == param).map(|(_, v)| v.clone());
-        let list = match self {
+        let fixed_value =
+            |param| fixed.iter().rev().find(|(at, _)| *at == param).map(|(_, v)| v.clone());
+        let first_listed = match self {
             Design::List(cells) if fixed.is_empty() => return cells.clone(),
             Design::List(cells) => cells.first(),
             Design::Grid => None,
         };
-        if let Some(first) = list {
+        if let Some(first) = first_listed {
             let replaced = first.iter().enumerate();
-            return vec![replaced.map(|(i, own)| value(i).unwrap_or(own.clone())).collect()];
+            return vec![
+                replaced
+                    .map(|(i, listed_value)| fixed_value(i).unwrap_or(listed_value.clone()))
+                    .collect(),
+            ];
         }
         let mut cells = vec![Vec::new()];
         for (i, param) in params.iter().enumerate() {
-            let values = value(i).map_or_else(|| param.values.clone(), |one| vec![one]);
-            let with = |cell: &Vec<String>| {
+            let values = fixed_value(i).map_or_else(|| param.values.clone(), |one| vec![one]);
+            let extend_cell = |cell: &Vec<String>| {
                 let longer =
                     values.iter().map(|v| [cell.as_slice(), std::slice::from_ref(v)].concat());
                 longer.collect::<Vec<_>>()
             };
-            cells = cells.iter().flat_map(with).collect();
+            cells = cells.iter().flat_map(extend_cell).collect();
         }
         cells
     }
 }
 
 /// Formats a parameter value for use in a sentence: `150ms..300ms` becomes `150-300 ms`.
-pub fn spoken(value: &str) -> String {
+pub fn humanise_value(value: &str) -> String {
     let split = |text: &str| {
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.'));
         let (number, unit) = text.split_at(end.unwrap_or(text.len()));
-        let plain = !number.is_empty() && unit.chars().all(|c| c.is_ascii_alphabetic());
-        plain.then(|| (number.to_string(), unit.trim().to_string()))
+        let is_quantity = !number.is_empty() && unit.chars().all(|c| c.is_ascii_alphabetic());
+        is_quantity.then(|| (number.to_string(), unit.trim().to_string()))
     };
     let joined = |number: &str, unit: &str| format!("{number} {unit}").trim_end().to_string();
     let (low, high) = value.split_once("..").unwrap_or((value, ""));
@@ -86,3 +91,7 @@ pub fn spoken(value: &str) -> String {
         _ => value.to_string(),
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::humanise_value as spoken;

@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::hash::build_hash;
 use crate::json;
 use crate::result_store::{
-    Foreign, ResultFile, check_format, lock, parse_envelope, read, seal, whole_lines,
+    OnMismatch, ResultFile, check_format, lock, parse_envelope, parse_lines, read, seal,
 };
 
 /// The format that is written, and the latest that is read.
@@ -39,7 +39,7 @@ struct Envelope {
 }
 
 /// The result of [`Store::open`].
-pub struct Opened {
+pub struct OpenedStore {
     /// The open directory.
     pub store: Store,
     /// The number of corrupt lines that were dropped.
@@ -51,7 +51,7 @@ pub struct Opened {
 /// The locked results directory of a study.
 pub struct Store {
     /// The open `results.jsonl`.
-    pub ledger: ResultFile,
+    pub results_file: ResultFile,
     rows: Rows,
 }
 
@@ -60,17 +60,17 @@ type Rows = BTreeMap<(String, u64), Row>;
 impl Store {
     /// Opens or creates a directory. `foreign` decides whether results from a different build are
     /// dropped or cause an error.
-    pub fn open(dir: &Path, foreign: Foreign) -> Result<Opened, Error> {
+    pub fn open(dir: &Path, foreign: OnMismatch) -> Result<OpenedStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock(dir)?;
         let program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         let envelope =
             Envelope { schema: SCHEMA, tool: env!("CARGO_PKG_VERSION").to_string(), program };
         let stored = read(&dir.join("envelope.json"))?;
-        let same =
+        let is_same_build =
             stored.as_ref().is_none_or(|bytes| parse_envelope::<Envelope>(bytes) == envelope);
         let bytes = read(&dir.join("results.jsonl"))?.unwrap_or_default();
-        if !same && foreign != Foreign::Replace && !bytes.is_empty() {
+        if !is_same_build && foreign != OnMismatch::Replace && !bytes.is_empty() {
             check_format(dir, &stored.unwrap_or_default(), SCHEMA)?;
             let dir = dir.display();
             return Err(Error::data(format!(
@@ -78,17 +78,20 @@ impl Store {
                  discard them with --fresh"
             )));
         }
-        let (known, damaged) = parse(&bytes);
-        let (rows, damaged, foreign) =
-            if same { (known, damaged, 0) } else { (Rows::new(), 0, known.len()) };
-        let ledger = ResultFile::begin(dir, lock, &envelope, &rendered(&rows))?;
-        Ok(Opened { store: Store { ledger, rows }, damaged, foreign })
+        let (stored_rows, damaged) = parse(&bytes);
+        let (rows, damaged, foreign) = if is_same_build {
+            (stored_rows, damaged, 0)
+        } else {
+            (Rows::new(), 0, stored_rows.len())
+        };
+        let results_file = ResultFile::create(dir, lock, &envelope, &render_rows(&rows))?;
+        Ok(OpenedStore { store: Store { results_file, rows }, damaged, foreign })
     }
 
     /// Discards all stored results.
     pub fn clear(&mut self) -> Result<(), Error> {
         self.rows.clear();
-        self.ledger.clear()
+        self.results_file.clear()
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.
@@ -98,24 +101,24 @@ impl Store {
 
     /// Stores the result of a run.
     pub fn append(&mut self, row: Row) -> Result<(), Error> {
-        self.ledger.append(&json::to_string(&row))?;
+        self.results_file.append(&json::to_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
 
     /// Rewrites the results file, sorted by cell hash and seed.
-    pub fn tidy(&mut self) -> Result<(), Error> {
-        self.ledger.settle(&rendered(&self.rows))
+    pub fn sort(&mut self) -> Result<(), Error> {
+        self.results_file.write_if_changed(&render_rows(&self.rows))
     }
 }
 
 /// Returns the intact rows and the number of corrupt lines.
 fn parse(bytes: &[u8]) -> (Rows, usize) {
-    let (rows, damaged) = whole_lines(bytes, |(_, text)| Row::parse(&text));
+    let (rows, damaged) = parse_lines(bytes, |(_, text)| Row::parse(&text));
     (rows.into_iter().map(|row| ((row.cell.clone(), row.seed), row)).collect(), damaged)
 }
 
-fn rendered(rows: &Rows) -> String {
+fn render_rows(rows: &Rows) -> String {
     rows.values().map(|row| seal(&json::to_string(row))).collect()
 }
 
@@ -144,33 +147,34 @@ mod tests {
     fn store_keeps_runs_in_order_across_reopening() {
         let dir = std::env::temp_dir().join(format!("wavetank-store-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let mut store = Store::open(&dir, Foreign::Refuse).unwrap().store;
+        let mut store = Store::open(&dir, OnMismatch::Refuse).unwrap().store;
         assert_eq!(
-            Store::open(&dir, Foreign::Refuse).err().unwrap().code,
+            Store::open(&dir, OnMismatch::Refuse).err().unwrap().code,
             exit::IO,
             "the directory is locked"
         );
         for seed in [3, 1] {
             store.append(row(seed, &[Some((9, 0)), None])).unwrap();
         }
-        store.tidy().unwrap();
+        store.sort().unwrap();
         let bytes = std::fs::read(dir.join("results.jsonl")).unwrap();
         drop(store);
-        let cut = [&bytes[..], b"{\"half\""].concat();
-        std::fs::write(dir.join("results.jsonl"), cut).unwrap();
-        let Opened { mut store, damaged, foreign } = Store::open(&dir, Foreign::Refuse).unwrap();
+        let truncated = [&bytes[..], b"{\"half\""].concat();
+        std::fs::write(dir.join("results.jsonl"), truncated).unwrap();
+        let OpenedStore { mut store, damaged, foreign } =
+            Store::open(&dir, OnMismatch::Refuse).unwrap();
         assert_eq!((damaged, foreign), (1, 0));
         assert_eq!(store.row("c0ffee", 3), Some(&row(3, &[Some((9, 0)), None])));
-        store.tidy().unwrap();
+        store.sort().unwrap();
         assert_eq!(std::fs::read(dir.join("results.jsonl")).unwrap(), bytes);
         drop(store);
         std::fs::write(dir.join("envelope.json"), "{}").unwrap();
-        assert_eq!(Store::open(&dir, Foreign::Refuse).err().unwrap().code, exit::DATA);
-        let later = json!({"schema": SCHEMA + 1, "tool": "9.1.0"}).to_string();
-        std::fs::write(dir.join("envelope.json"), later).unwrap();
-        let refused = Store::open(&dir, Foreign::Refuse).err().unwrap();
+        assert_eq!(Store::open(&dir, OnMismatch::Refuse).err().unwrap().code, exit::DATA);
+        let newer_envelope = json!({"schema": SCHEMA + 1, "tool": "9.1.0"}).to_string();
+        std::fs::write(dir.join("envelope.json"), newer_envelope).unwrap();
+        let refused = Store::open(&dir, OnMismatch::Refuse).err().unwrap();
         assert!(refused.text.contains("in format 2, written by version 9.1.0;"), "{refused:?}");
-        let opened = Store::open(&dir, Foreign::Replace).unwrap();
+        let opened = Store::open(&dir, OnMismatch::Replace).unwrap();
         assert_eq!(opened.foreign, 2);
         assert!(opened.store.row("c0ffee", 3).is_none());
         std::fs::remove_dir_all(&dir).unwrap();

@@ -64,7 +64,7 @@ impl StudyResult {
                 if let Some(kind) = row.and_then(Row::failure) {
                     failed[cell] += 1;
                     match failures.iter_mut().find(|f| f.kind == kind) {
-                        Some(known) => known.runs += 1,
+                        Some(group) => group.runs += 1,
                         None => failures.push(FailedRuns { kind, runs: 1, cell, seed }),
                     }
                 }

@@ -13,7 +13,7 @@ use host::unit::{parse_duration, parse_size};
 use super::column::Column;
 use super::definition::{Constraint, Map, Recommend, Study};
 use super::design::{CELLS_MAX, Design, Param};
-use crate::library::{Library, LoadError, beside};
+use crate::library::{Library, LoadError, resolve_adjacent};
 use seed::check::Unit;
 use seed::doc::{Doc, Problem, Reader};
 use seed::registry::Registry;
@@ -66,7 +66,7 @@ impl Library {
         let (name, file, text) = self.study_file(name_or_path)?;
         let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
         let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
-        beside(name_or_path, &mut study.scenario);
+        resolve_adjacent(name_or_path, &mut study.scenario);
         Ok(study)
     }
 }
@@ -82,21 +82,22 @@ impl Study {
                 r.problem(key, format!("a study needs `{key}`"));
             }
         }
-        let seeds = range(&head.seeds.0).unwrap_or_else(|why| {
+        let seeds = parse_seed_range(&head.seeds.0).unwrap_or_else(|why| {
             r.problem("seeds", why);
             0..1
         });
-        let sets = sets(r);
-        let params = params(r);
-        let design = design(r, &params);
-        let columns = columns(r, registry);
-        let constraints = constraints(r, &columns);
+        let sets = read_sets(r);
+        let params = read_params(r);
+        let design = read_design(r, &params);
+        let columns = read_columns(r, registry);
+        let constraints = read_constraints(r, &columns);
         let minimise = r.many("pareto", "minimise");
-        let minimise = minimise.iter().filter_map(|n| column(r, "pareto.minimise", n, &columns));
+        let minimise =
+            minimise.iter().filter_map(|n| find_column(r, "pareto.minimise", n, &columns));
         let minimise = minimise.collect();
-        let recommend = recommend(r, &params, &columns, &design);
-        let turns = turns(r, &columns);
-        let map = map(r, &params, &columns);
+        let recommend = read_recommend(r, &params, &columns, &design);
+        let turns = read_turns(r, &columns);
+        let map = read_map(r, &params, &columns);
         r.finish();
         if !reader.problems.is_empty() {
             return Err(reader.problems);
@@ -106,11 +107,11 @@ impl Study {
             title: head.title.0,
             about: head.about.0,
             scenario: head.scenario.0,
-            place: place(doc, "scenario"),
+            place: location(doc, "scenario"),
             seeds,
             blessed: head.blessed.0 == "true",
             sets,
-            sets_place: place(doc, "set"),
+            sets_place: location(doc, "set"),
             params,
             design,
             columns,
@@ -124,11 +125,11 @@ impl Study {
 }
 
 /// Returns the `file:line:column` of a key, or an empty string if it is absent.
-fn place(doc: &Doc, key: &str) -> String {
+fn location(doc: &Doc, key: &str) -> String {
     doc.get(key).map_or(String::new(), |item| item.place.clone())
 }
 
-fn range(text: &str) -> Result<Range<u64>, String> {
+fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
     let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
     match text.split_once("..").map(|(a, b)| (number(a), number(b))) {
         Some((Some(a), Some(b))) if a < b => Ok(a..b),
@@ -136,7 +137,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-fn sets(r: &mut Reader<'_>) -> Vec<(String, String)> {
+fn read_sets(r: &mut Reader<'_>) -> Vec<(String, String)> {
     let mut out = Vec::new();
     for text in r.many("", "set") {
         match text.split_once('=') {
@@ -148,34 +149,40 @@ fn sets(r: &mut Reader<'_>) -> Vec<(String, String)> {
 }
 
 /// Reports an unknown name, and suggests the closest match.
-fn unknown(r: &mut Reader<'_>, key: &str, what: &str, name: &str, known: Vec<&str>) {
+fn report_unknown_name(r: &mut Reader<'_>, key: &str, noun: &str, name: &str, known: Vec<&str>) {
     let hint = match nearest(name, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("expected one of: {}", known.join(", ")),
     };
-    r.problem(key, format!("unknown {what} `{name}`; {hint}"));
+    r.problem(key, format!("unknown {noun} `{name}`; {hint}"));
 }
 
-fn column(r: &mut Reader<'_>, key: &str, name: &str, columns: &[Column]) -> Option<usize> {
-    let place = columns.iter().position(|c| c.name == name);
-    if place.is_none() {
+fn find_column(r: &mut Reader<'_>, key: &str, name: &str, columns: &[Column]) -> Option<usize> {
+    let index = columns.iter().position(|c| c.name == name);
+    if index.is_none() {
         let known = columns.iter().map(|c| c.name.as_str()).collect();
-        unknown(r, key, "[measures] column", name, known);
+        report_unknown_name(r, key, "[measures] column", name, known);
     }
-    place
+    index
 }
 
-fn param(r: &mut Reader<'_>, key: &str, name: &str, params: &[Param]) -> Option<usize> {
-    let place = params.iter().position(|p| p.name == name);
-    if place.is_none() {
-        unknown(r, key, "parameter", name, params.iter().map(|p| p.name.as_str()).collect());
+fn find_param(r: &mut Reader<'_>, key: &str, name: &str, params: &[Param]) -> Option<usize> {
+    let index = params.iter().position(|p| p.name == name);
+    if index.is_none() {
+        report_unknown_name(
+            r,
+            key,
+            "parameter",
+            name,
+            params.iter().map(|p| p.name.as_str()).collect(),
+        );
     }
-    place
+    index
 }
 
-fn params(r: &mut Reader<'_>) -> Vec<Param> {
+fn read_params(r: &mut Reader<'_>) -> Vec<Param> {
     let mut out: Vec<Param> = Vec::new();
-    let list = r.doc.count("cell") > 0;
+    let has_cell_list = r.doc.count("cell") > 0;
     for i in 0..r.doc.count("param") {
         let section = format!("param.{i}");
         let name = r.one(&section, "name").unwrap_or_default();
@@ -190,7 +197,7 @@ fn params(r: &mut Reader<'_>) -> Vec<Param> {
         if keys.is_empty() {
             r.problem(&section, "a parameter needs `keys`, the scenario keys that it sets");
         }
-        match (list, values.is_empty()) {
+        match (has_cell_list, values.is_empty()) {
             (false, true) => r.problem(
                 &section,
                 "a parameter needs `values`, unless [[cell]] tables list the cells",
@@ -201,10 +208,13 @@ fn params(r: &mut Reader<'_>) -> Vec<Param> {
             ),
             _ => {}
         }
-        if let Some(twice) = (1..values.len()).find(|i| values[..*i].contains(&values[*i])) {
-            r.problem(&format!("{section}.values"), format!("`{}` is listed twice", values[twice]));
+        if let Some(duplicate) = (1..values.len()).find(|i| values[..*i].contains(&values[*i])) {
+            r.problem(
+                &format!("{section}.values"),
+                format!("`{}` is listed twice", values[duplicate]),
+            );
         }
-        let place = place(r.doc, &format!("{section}.keys"));
+        let place = location(r.doc, &format!("{section}.keys"));
         out.push(Param { name, keys, values, place });
     }
     if out.is_empty() {
@@ -213,7 +223,7 @@ fn params(r: &mut Reader<'_>) -> Vec<Param> {
     out
 }
 
-fn design(r: &mut Reader<'_>, params: &[Param]) -> Design {
+fn read_design(r: &mut Reader<'_>, params: &[Param]) -> Design {
     let mut cells = Vec::new();
     for i in 0..r.doc.count("cell") {
         let section = format!("cell.{i}");
@@ -234,18 +244,18 @@ fn design(r: &mut Reader<'_>, params: &[Param]) -> Design {
     design
 }
 
-fn columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
-    let mut written: Vec<(usize, usize, String)> = Vec::new();
+fn read_columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
+    let mut positions: Vec<(usize, usize, String)> = Vec::new();
     for name in r.doc.children("measures") {
         let place = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
         let mut numbers = place.iter().flat_map(|p| p.rsplit(':')).map(|n| n.parse().unwrap_or(0));
         let column = numbers.next().unwrap_or(0);
         let line = numbers.next().unwrap_or(0);
-        written.push((line, column, name));
+        positions.push((line, column, name));
     }
-    written.sort();
+    positions.sort();
     let mut out = Vec::new();
-    for (_, _, name) in written {
+    for (_, _, name) in positions {
         let key = format!("measures.{name}");
         let Some(text) = r.one("measures", &name) else { continue };
         match Column::parse(&name, &text) {
@@ -265,17 +275,17 @@ fn columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
     out
 }
 
-fn constraints(r: &mut Reader<'_>, columns: &[Column]) -> Vec<Constraint> {
+fn read_constraints(r: &mut Reader<'_>, columns: &[Column]) -> Vec<Constraint> {
     let sections = (0..r.doc.count("constraint")).map(|i| format!("constraint.{i}"));
-    sections.filter_map(|section| constraint(r, &section, columns)).collect()
+    sections.filter_map(|section| read_constraint(r, &section, columns)).collect()
 }
 
-fn turns(r: &mut Reader<'_>, columns: &[Column]) -> Option<Constraint> {
-    if r.doc.has_table("turns") { constraint(r, "turns", columns) } else { None }
+fn read_turns(r: &mut Reader<'_>, columns: &[Column]) -> Option<Constraint> {
+    if r.doc.has_table("turns") { read_constraint(r, "turns", columns) } else { None }
 }
 
 /// Reads the bound in the `mean` key of `section`.
-fn constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<Constraint> {
+fn read_constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<Constraint> {
     let Some(text) = r.one(section, "mean") else {
         r.problem(section, "a constraint needs `mean = \"NAME <= VALUE\"`");
         return None;
@@ -285,11 +295,11 @@ fn constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<C
         r.problem(&key, format!("`{text}` is not a valid constraint; write \"NAME <= VALUE\""));
         return None;
     };
-    let Some((bound, unit)) = number(value) else {
+    let Some((bound, unit)) = parse_bound(value) else {
         r.problem(&key, format!("`{value}` is not a number, a duration or a size"));
         return None;
     };
-    let column = column(r, &key, name, columns)?;
+    let column = find_column(r, &key, name, columns)?;
     if unit.is_some() && columns[column].per.is_some() {
         r.problem(
             &key,
@@ -301,7 +311,7 @@ fn constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<C
 
 /// Parses a bound. Returns its value (milliseconds for a duration, bytes for a size) and its unit,
 /// if any.
-fn number(text: &str) -> Option<(f64, Option<Unit>)> {
+fn parse_bound(text: &str) -> Option<(f64, Option<Unit>)> {
     if let Ok(time) = parse_duration(text) {
         return Some((host::unit::nanos(time) as f64 / 1e6, Some(Unit::Time)));
     }
@@ -312,7 +322,7 @@ fn number(text: &str) -> Option<(f64, Option<Unit>)> {
     plain.map(|n| (n, None))
 }
 
-fn recommend(
+fn read_recommend(
     r: &mut Reader<'_>,
     params: &[Param],
     columns: &[Column],
@@ -320,7 +330,7 @@ fn recommend(
 ) -> Option<Recommend> {
     let head: RecommendHead = r.settings("recommend", "");
     let by = r.many("recommend", "by");
-    let by = by.iter().filter_map(|name| param(r, "recommend.by", name, params)).collect();
+    let by = by.iter().filter_map(|name| find_param(r, "recommend.by", name, params)).collect();
     let count = r.doc.count("recommend.against");
     let sections: Vec<String> = match count {
         0 => vec!["recommend.against".to_string()],
@@ -330,10 +340,10 @@ fn recommend(
     let mut against = Vec::new();
     for section in sections.iter().filter(|s| r.doc.has_table(s)) {
         let row: Vec<Option<String>> = params.iter().map(|p| r.one(section, &p.name)).collect();
-        let like = |cell: &Vec<String>| {
+        let matches_row = |cell: &Vec<String>| {
             row.iter().zip(cell).all(|(want, value)| want.as_ref().is_none_or(|w| w == value))
         };
-        if !cells.iter().any(like) {
+        if !cells.iter().any(matches_row) {
             r.problem(section, "no cell of this study has these values");
         }
         against.push(row);
@@ -341,26 +351,26 @@ fn recommend(
     if !r.doc.has_table("recommend") {
         return None;
     }
-    let place = |r: &mut Reader<'_>, name: &str, text: &Text| {
+    let optional_column = |r: &mut Reader<'_>, name: &str, text: &Text| {
         let key = format!("recommend.{name}");
-        if text.0.is_empty() { None } else { column(r, &key, &text.0, columns) }
+        if text.0.is_empty() { None } else { find_column(r, &key, &text.0, columns) }
     };
-    let price = place(r, "price", &head.price);
-    let gain = place(r, "gain", &head.gain);
+    let price = optional_column(r, "price", &head.price);
+    let gain = optional_column(r, "gain", &head.gain);
     if head.minimise.0.is_empty() {
         r.problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
     }
-    let minimise = place(r, "minimise", &head.minimise)?;
+    let minimise = optional_column(r, "minimise", &head.minimise)?;
     Some(Recommend { by, minimise, against, price, gain })
 }
 
-fn map(r: &mut Reader<'_>, params: &[Param], columns: &[Column]) -> Option<Map> {
+fn read_map(r: &mut Reader<'_>, params: &[Param], columns: &[Column]) -> Option<Map> {
     let head: MapHead = r.settings("map", "");
     if !r.doc.has_table("map") {
         return None;
     }
-    let x = param(r, "map.x", &head.x.0, params)?;
-    let y = param(r, "map.y", &head.y.0, params)?;
+    let x = find_param(r, "map.x", &head.x.0, params)?;
+    let y = find_param(r, "map.y", &head.y.0, params)?;
     if x == y {
         r.problem("map.y", "`x` and `y` must not be the same parameter");
     }
@@ -368,6 +378,7 @@ fn map(r: &mut Reader<'_>, params: &[Param], columns: &[Column]) -> Option<Map> 
     if names.is_empty() {
         r.problem("map", "[map] needs `measure = NAME`, the column that determines the colour");
     }
-    let columns = names.iter().filter_map(|name| column(r, "map.measure", name, columns)).collect();
+    let columns =
+        names.iter().filter_map(|name| find_column(r, "map.measure", name, columns)).collect();
     Some(Map { x, y, columns, log: head.scale == Scale::Log })
 }

@@ -66,7 +66,7 @@ impl Row {
     }
 
     /// Returns the row for a run that killed its worker.
-    pub fn lost(cell: &str, seed: u64, class: Class) -> Row {
+    pub fn worker_died(cell: &str, seed: u64, class: Class) -> Row {
         Row {
             cell: cell.to_string(),
             seed,

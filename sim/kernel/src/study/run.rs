@@ -9,21 +9,21 @@ use std::time::Instant;
 
 use super::cells::LoadedStudy;
 use super::config::StudyConfig;
-use super::directory::{Opened, Store};
+use super::directory::{OpenedStore, Store};
 use super::outcome::StudyResult;
 use super::tasks::{Queue, Task};
 use super::worker;
 use crate::error::Error;
 use crate::parallel::Stop;
-use crate::result_store::Foreign;
+use crate::result_store::OnMismatch;
 use crate::session::Session;
-use crate::worker::{Fleet, Launch, News};
+use crate::worker::{LaunchConfig, WorkerMessage, WorkerPool};
 use host::human::{counted, grouped};
 
 /// The maximum number of seeds in a task.
 const CHUNK_MAX: u64 = 50;
 /// The minimum number of tasks per worker, so that all workers finish at about the same time.
-const TASKS_EACH: u64 = 8;
+const MIN_TASKS_PER_WORKER: u64 = 8;
 
 /// The progress of a study. Runs that were stored before it started are not counted.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,7 @@ impl<'a> StudyRunner<'a> {
         let loaded = LoadedStudy::new(session, &config.spec)?;
         let keys = loaded.keys(session)?;
         let seeds = config.seeds.clone().unwrap_or(loaded.study.seeds.clone());
-        let default = || session.state("studies").join(&loaded.study.name);
+        let default = || session.state_dir("studies").join(&loaded.study.name);
         let dir = config.directory.clone().unwrap_or_else(default);
         Ok(StudyRunner { session, config, loaded, keys, seeds, dir })
     }
@@ -85,27 +85,29 @@ impl<'a> StudyRunner<'a> {
         progress: &mut dyn FnMut(RunCounts),
     ) -> Result<Option<StudyResult>, Error> {
         let mut store = self.open()?;
-        let tasks = self.tasks(&store);
+        let tasks = self.pending_tasks(&store);
         let seeds = self.seed_count();
         let missing: u64 = tasks.iter().map(|t| t.seeds.end - t.seeds.start).sum();
         let all = self.distinct_cells().len() as u64 * seeds;
         if missing < all {
-            let there = grouped(all - missing);
+            let stored = grouped(all - missing);
             let all = grouped(all);
-            let path = store.ledger.path.display();
-            self.inform(&format!("{path}: reusing stored results for {there} of {all} runs\n"));
+            let path = store.results_file.path.display();
+            self.note_unless_quiet(&format!(
+                "{path}: reusing stored results for {stored} of {all} runs\n"
+            ));
         }
-        let begun = Instant::now();
-        let ran = self.run_tasks(&mut store, tasks, missing, stop, progress);
-        store.tidy()?;
-        ran?;
+        let started = Instant::now();
+        let run_result = self.run_tasks(&mut store, tasks, missing, stop, progress);
+        store.sort()?;
+        run_result?;
         if stop() {
             return Ok(None);
         }
-        let seconds = begun.elapsed().as_secs_f64().max(1e-3);
+        let seconds = started.elapsed().as_secs_f64().max(1e-3);
         let cells = self.keys.len();
         let rate = missing as f64 / seconds;
-        self.inform(&format!(
+        self.note_unless_quiet(&format!(
             "{}: {} x {}; {} in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
             self.name(),
             counted(cells, "cells"),
@@ -125,12 +127,12 @@ impl<'a> StudyRunner<'a> {
     fn open(&self) -> Result<Store, Error> {
         let config = &self.config;
         let replace = config.directory.is_none() || config.replace_foreign || config.fresh;
-        let foreign = if replace { Foreign::Replace } else { Foreign::Refuse };
-        let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
-        let path = store.ledger.path.display();
+        let foreign = if replace { OnMismatch::Replace } else { OnMismatch::Refuse };
+        let OpenedStore { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
+        let path = store.results_file.path.display();
         if foreign > 0 {
             let runs = counted(foreign, "stored runs");
-            self.inform(&format!("{path}: discarded {runs} from a different build\n"));
+            self.note_unless_quiet(&format!("{path}: discarded {runs} from a different build\n"));
         }
         if damaged > 0 {
             let lines = counted(damaged, "corrupt lines");
@@ -143,7 +145,7 @@ impl<'a> StudyRunner<'a> {
         Ok(store)
     }
 
-    fn inform(&self, text: &str) {
+    fn note_unless_quiet(&self, text: &str) {
         if !self.config.quiet {
             self.session.note(text);
         }
@@ -156,11 +158,12 @@ impl<'a> StudyRunner<'a> {
         (0..self.keys.len()).filter(|i| seen.insert(&self.keys[*i])).collect()
     }
 
-    fn tasks(&self, store: &Store) -> VecDeque<Task> {
+    fn pending_tasks(&self, store: &Store) -> VecDeque<Task> {
         let seeds = self.seed_count();
         let cells = self.distinct_cells();
-        let fair = seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * TASKS_EACH);
-        let chunk = fair.clamp(1, CHUNK_MAX);
+        let even_chunk =
+            seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * MIN_TASKS_PER_WORKER);
+        let chunk = even_chunk.clamp(1, CHUNK_MAX);
         let mut tasks: VecDeque<Task> = VecDeque::new();
         for cell in cells {
             let key = &self.keys[cell];
@@ -192,32 +195,39 @@ impl<'a> StudyRunner<'a> {
     ) -> Result<(), Error> {
         let config = &self.config;
         let arguments = worker::arguments(&config.spec, config.memory);
-        let launch =
-            Launch::new(self.session, arguments, self.name().to_string(), config.seed_timeout);
+        let launch = LaunchConfig::new(
+            self.session,
+            arguments,
+            self.name().to_string(),
+            config.seed_timeout,
+        );
         let has_error = AtomicBool::new(false);
         let stop = &|| stop() || has_error.load(Ordering::SeqCst);
         let mut counts = RunCounts { total, finished: 0, failed: 0 };
         let mut first_error = None;
         progress(counts);
-        Fleet { launch, jobs: config.jobs, stop }.run(&Queue(Mutex::new(tasks)), &mut |news| {
-            let error = match news {
-                News::Result(row) => {
-                    counts.finished += 1;
-                    counts.failed += u64::from(!row.is_complete());
-                    store.append(row).err()
+        WorkerPool { launch, jobs: config.jobs, stop }.run(
+            &Queue(Mutex::new(tasks)),
+            &mut |message| {
+                let error = match message {
+                    WorkerMessage::Result(row) => {
+                        counts.finished += 1;
+                        counts.failed += u64::from(!row.is_complete());
+                        store.append(row).err()
+                    }
+                    WorkerMessage::Note(note) => {
+                        self.session.note(&note);
+                        None
+                    }
+                    WorkerMessage::Fatal(error) => Some(error),
+                };
+                if let Some(error) = error {
+                    first_error.get_or_insert(error);
+                    has_error.store(true, Ordering::SeqCst);
                 }
-                News::Note(note) => {
-                    self.session.note(&note);
-                    None
-                }
-                News::Trouble(error) => Some(error),
-            };
-            if let Some(error) = error {
-                first_error.get_or_insert(error);
-                has_error.store(true, Ordering::SeqCst);
-            }
-            progress(counts);
-        });
+                progress(counts);
+            },
+        );
         first_error.map_or(Ok(()), Err)
     }
 }

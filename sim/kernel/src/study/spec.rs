@@ -13,7 +13,7 @@ use seed::doc::Doc;
 
 use crate::changes::split_setting;
 use crate::error::Error;
-use crate::session::{Session, known};
+use crate::session::{Session, require_known};
 
 /// A study, and the overrides of its file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,8 +64,8 @@ impl StudySpec {
 
     /// Loads the study and applies all overrides except `sets`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
-        let mut study = if self.names_a_scenario(session) {
-            self.without_a_file(session)?
+        let mut study = if self.is_scenario(session) {
+            self.study_from_scenario(session)?
         } else {
             session.library.study(&self.study)?
         };
@@ -73,8 +73,8 @@ impl StudySpec {
             study.scenario = scenario.clone();
             study.place = "--scenario".to_string();
         }
-        for (at, (name, values)) in self.vary.iter().enumerate() {
-            if self.vary[..at].iter().chain(&self.sets).any(|(other, _)| other == name) {
+        for (index, (name, values)) in self.vary.iter().enumerate() {
+            if self.vary[..index].iter().chain(&self.sets).any(|(other, _)| other == name) {
                 return Err(Error::usage(format!("--vary: `{name}` is given twice")));
             }
             vary(&mut study, name, values).map_err(|why| Error::usage(format!("--vary: {why}")))?;
@@ -82,7 +82,7 @@ impl StudySpec {
         for text in &self.measures {
             let column =
                 Column::parse("", text).map_err(|why| Error::usage(format!("--measure: {why}")))?;
-            known(
+            require_known(
                 &column.word,
                 session.registry.measures.iter().map(|m| m.0),
                 "--measure: unknown metric",
@@ -98,7 +98,7 @@ impl StudySpec {
         Ok(study)
     }
 
-    fn names_a_scenario(&self, session: &Session) -> bool {
+    fn is_scenario(&self, session: &Session) -> bool {
         let Ok(text) = session.library.study_text(&self.study) else {
             return session.library.scenario_names().contains(&self.study);
         };
@@ -109,18 +109,21 @@ impl StudySpec {
     }
 
     /// Builds a study from a scenario. It uses the scenario's columns unless `measures` is set.
-    fn without_a_file(&self, session: &Session) -> Result<Study, Error> {
+    fn study_from_scenario(&self, session: &Session) -> Result<Study, Error> {
         let scenario = session.scenario(&self.study, &[])?;
-        let lacks = |what| {
-            Err(Error::usage(format!("`{}` is a scenario, not a study; {what}", self.study)))
+        let usage_error = |hint| {
+            Err(Error::usage(format!("`{}` is a scenario, not a study; {hint}", self.study)))
         };
         if self.vary.is_empty() {
-            return lacks("to study it, choose a key to vary with --vary KEY=A,B");
+            return usage_error("to study it, choose a key to vary with --vary KEY=A,B");
         }
         if self.measures.is_empty() && scenario.columns.is_empty() {
-            return lacks("to study it, choose a metric, for example with --measure write_p99");
+            return usage_error(
+                "to study it, choose a metric, for example with --measure write_p99",
+            );
         }
-        let column = |word: &String| Column { name: word.clone(), word: word.clone(), per: None };
+        let column =
+            |metric: &String| Column { name: metric.clone(), word: metric.clone(), per: None };
         Ok(Study {
             name: scenario.name.clone(),
             title: scenario.head.title.0.clone(),
@@ -151,28 +154,34 @@ impl StudySpec {
 /// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
 /// has that name or sets that key.
 fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
-    let apart = if values.contains('|') { '|' } else { ',' };
-    let values: Vec<String> = values.split(apart).map(|value| value.trim().to_string()).collect();
+    let separator = if values.contains('|') { '|' } else { ',' };
+    let values: Vec<String> =
+        values.split(separator).map(|value| value.trim().to_string()).collect();
     if values.iter().filter(|v| !v.is_empty()).collect::<BTreeSet<_>>().len() < values.len() {
         return Err(format!("a value of `{name}` is empty or is listed twice"));
     }
-    let sets_it = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
-    let at = study.param(name).or(study.params.iter().position(sets_it)).unwrap_or_else(|| {
+    let sets_key = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
+    let index = study.param(name).or(study.params.iter().position(sets_key)).unwrap_or_else(|| {
         let keys = vec![name.to_string()];
         let name = name.to_string();
         study.params.push(Param { name, keys, values: Vec::new(), place: String::new() });
         study.recommend.iter_mut().flat_map(|r| &mut r.against).for_each(|cell| cell.push(None));
         study.params.len() - 1
     });
-    study.params[at].place = "--vary".to_string();
+    study.params[index].place = "--vary".to_string();
     match &mut study.design {
-        Design::Grid => study.params[at].values = values,
+        Design::Grid => study.params[index].values = values,
         Design::List(cells) => {
-            let with = |cell: &[String], value: &String| {
-                [&cell[..at], std::slice::from_ref(value), cell.get(at + 1..).unwrap_or_default()]
-                    .concat()
+            let with_value = |cell: &[String], value: &String| {
+                [
+                    &cell[..index],
+                    std::slice::from_ref(value),
+                    cell.get(index + 1..).unwrap_or_default(),
+                ]
+                .concat()
             };
-            let all = cells.iter().flat_map(|cell| values.iter().map(|value| with(cell, value)));
+            let all =
+                cells.iter().flat_map(|cell| values.iter().map(|value| with_value(cell, value)));
             let mut seen = BTreeSet::new();
             *cells = all.filter(|cell| seen.insert(cell.clone())).collect();
         }

@@ -24,7 +24,7 @@ pub const INTERVAL_SEEDS: usize = 3;
 pub const RESAMPLES: u64 = 1_000;
 /// The maximum number of resamples in which a percentage may be undefined. With more, it gets no
 /// interval.
-const UNDEFINED_MAX: usize = 24;
+const UNDEFINED_RESAMPLES_MAX: usize = 24;
 
 /// Summary statistics of a metric over the seeds of a cell, in the metric's unit.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,8 +86,9 @@ impl Summary {
         sorted.sort_by(f64::total_cmp);
         let max = *sorted.last()?;
         let rank = |ppm| *quantile(&sorted, ppm).expect("values is not empty");
-        let means = resampled(values.len(), |draw| mean(values.len(), || values[draw.index()]));
-        let ci = bounds(means);
+        let means =
+            bootstrap(values.len(), |sampler| mean(values.len(), || values[sampler.index()]));
+        let ci = interval_bounds(means);
         let mut next = values.iter().copied();
         Some(Summary {
             seeds: values.len(),
@@ -105,33 +106,33 @@ impl Summary {
 
 /// Estimates the mean paired difference, second minus first. Returns `None` if there are no pairs.
 pub fn difference(pairs: &[(f64, f64)]) -> Option<Estimate> {
-    let gaps: Vec<f64> = pairs.iter().map(|(a, b)| b - a).collect();
-    let Summary { mean, ci: [low, high], seeds, .. } = Summary::of(&gaps)?;
+    let differences: Vec<f64> = pairs.iter().map(|(a, b)| b - a).collect();
+    let Summary { mean, ci: [low, high], seeds, .. } = Summary::of(&differences)?;
     Some(Estimate { value: mean, low, high, seeds })
 }
 
 /// Estimates by how many percent the mean of the pairs' second values is below the mean of their
 /// first values. Returns `None` if the first values are all 0, or so rarely nonzero that too many
 /// resamples contain only zeros.
-pub fn removed(pairs: &[(f64, f64)]) -> Option<Estimate> {
-    let share = |a: f64, b: f64| (a > 0.0).then_some(100.0 * (1.0 - b / a));
+pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
+    let reduction = |a: f64, b: f64| (a > 0.0).then_some(100.0 * (1.0 - b / a));
     let (a, b) = pairs.iter().fold((0.0, 0.0), |(a, b), pair| (a + pair.0, b + pair.1));
-    let value = share(a, b)?;
+    let value = reduction(a, b)?;
     let n = pairs.len();
-    let shares = resampled(n, |draw| {
+    let reductions = bootstrap(n, |sampler| {
         let mut a = 0.0;
         let mut b = 0.0;
         for _ in 0..n {
-            let pair = pairs[draw.index()];
+            let pair = pairs[sampler.index()];
             (a, b) = (a + pair.0, b + pair.1);
         }
-        share(a, b)
+        reduction(a, b)
     });
-    let known: Vec<f64> = shares.into_iter().flatten().collect();
-    if known.len() + UNDEFINED_MAX < RESAMPLES as usize {
+    let defined: Vec<f64> = reductions.into_iter().flatten().collect();
+    if defined.len() + UNDEFINED_RESAMPLES_MAX < RESAMPLES as usize {
         return None;
     }
-    let [low, high] = bounds(known);
+    let [low, high] = interval_bounds(defined);
     Some(Estimate { value, low, high, seeds: n })
 }
 
@@ -144,18 +145,18 @@ fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
 }
 
 /// Returns the 2.5th and 97.5th percentiles.
-fn bounds(mut resamples: Vec<f64>) -> [f64; 2] {
+fn interval_bounds(mut resamples: Vec<f64>) -> [f64; 2] {
     resamples.sort_by(f64::total_cmp);
     [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("resamples is not empty"))
 }
 
 /// Samples indices below `n` with replacement.
-struct Draw {
+struct IndexSampler {
     state: u64,
     n: u64,
 }
 
-impl Draw {
+impl IndexSampler {
     /// Returns the next index, using SplitMix64.
     fn index(&mut self) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -167,14 +168,18 @@ impl Draw {
 }
 
 /// Computes a statistic for each resample of `n` values.
-fn resampled<T>(n: usize, mut of: impl FnMut(&mut Draw) -> T) -> Vec<T> {
+fn bootstrap<T>(n: usize, mut statistic: impl FnMut(&mut IndexSampler) -> T) -> Vec<T> {
     let n = n as u64;
     let state = |number| mix(mix(0x626f_6f74, n), number);
-    (0..RESAMPLES).map(|number| of(&mut Draw { state: state(number), n })).collect()
+    (0..RESAMPLES).map(|number| statistic(&mut IndexSampler { state: state(number), n })).collect()
 }
 
 /// Returns the indices of all resamples of `n` values, so that tests can recompute an interval.
 #[cfg(test)]
 pub fn indices(n: usize) -> Vec<Vec<usize>> {
-    resampled(n, |draw| (0..n).map(|_| draw.index()).collect())
+    bootstrap(n, |sampler| (0..n).map(|_| sampler.index()).collect())
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::percent_reduction as removed;

@@ -13,7 +13,7 @@ use super::row::Row;
 use super::worker::{NotRun, Request};
 use crate::error::Error;
 use crate::parallel::locked;
-use crate::worker::{Heard, News, Process, Tasks};
+use crate::worker::{SeedResponse, TaskSource, WorkerMessage, WorkerProcess};
 
 /// A range of seeds to run in one cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub struct Task {
 /// The pending tasks.
 pub struct Queue(pub Mutex<VecDeque<Task>>);
 
-impl Tasks for Queue {
+impl TaskSource for Queue {
     type Task = Task;
     type Result = Row;
-    const SERVED_MAX: u32 = 2_000;
+    const SEEDS_PER_WORKER_MAX: u32 = 2_000;
 
-    fn next(&self, _: &mut Option<Process>) -> Option<Task> {
+    fn next(&self, _: &mut Option<WorkerProcess>) -> Option<Task> {
         locked(&self.0).pop_front()
     }
 
@@ -50,32 +50,32 @@ impl Tasks for Queue {
         format!("seed {seed} of cell {}", task.cell)
     }
 
-    fn hear(
+    fn handle_response(
         &self,
         task: &Task,
-        Heard { seed, answer, .. }: Heard<'_>,
-        news: &Sender<News<Row>>,
+        SeedResponse { seed, response, .. }: SeedResponse<'_>,
+        messages: &Sender<WorkerMessage<Row>>,
     ) -> Result<(), Error> {
         let name = self.name(task, seed);
-        let row = match answer {
+        let row = match response {
             Ok(text) => Row::parse(&text)
                 .filter(|row| row.cell == task.key)
-                .ok_or_else(|| unusable(&text, &name))?,
+                .ok_or_else(|| invalid_response_error(&text, &name))?,
             Err((class, why)) => {
-                let _ = news.send(News::Note(format!("{name}: {why}\n")));
-                Row::lost(&task.key, seed, class)
+                let _ = messages.send(WorkerMessage::Note(format!("{name}: {why}\n")));
+                Row::worker_died(&task.key, seed, class)
             }
         };
-        let _ = news.send(News::Result(row));
+        let _ = messages.send(WorkerMessage::Result(row));
         Ok(())
     }
 }
 
 /// Returns the error for a response that is not a result of the requested cell. Either the input is
 /// invalid, or it has changed since the study read it.
-fn unusable(text: &str, name: &str) -> Error {
+fn invalid_response_error(text: &str, name: &str) -> Error {
     match serde_json::from_str(text) {
-        Ok(NotRun { unrun, .. }) => Error::unrun(name, unrun),
+        Ok(NotRun { unrun, .. }) => Error::run_failed(name, unrun),
         Err(_) => Error::data(
             "the study or its scenario changed while the study was running; run it again",
         ),

@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use super::Study;
 use super::advice::{Cell, Table};
 use super::column::{Column, figure, shown_in};
-use super::design::spoken;
-use super::statistics::{RESAMPLES, Summary, difference, removed};
+use super::design::humanise_value;
+use super::statistics::{RESAMPLES, Summary, difference, percent_reduction};
 use seed::check::Unit;
 use seed::doc::{Doc, Problem};
 use seed::registry::Registry;
 
-const SOUND: &str = r#"
+const VALID_STUDY: &str = r#"
 title = "T"
 scenario = "s"
 seeds = "0..6"
@@ -53,21 +53,21 @@ fn read(text: &str) -> Result<Study, Vec<Problem>> {
     Study::read("t", &Doc::parse("t.toml", text, "")?, &registry)
 }
 
-fn words(list: &[&[&str]]) -> Vec<Vec<String>> {
+fn to_cells(list: &[&[&str]]) -> Vec<Vec<String>> {
     list.iter().map(|cell| cell.iter().map(|w| (*w).to_string()).collect()).collect()
 }
 
 #[test]
 fn grid_has_all_combinations_and_fixed_parameters_have_one_value() {
-    let study = read(SOUND).unwrap();
+    let study = read(VALID_STUDY).unwrap();
     let low = "150ms..300ms";
     let high = "1s..3s";
-    let all = words(&[&["1KB", low], &["1KB", high], &["1MB", low], &["1MB", high]]);
+    let all = to_cells(&[&["1KB", low], &["1KB", high], &["1MB", low], &["1MB", high]]);
     assert_eq!(study.cells(&[]), all);
     let fixed = [(1, "5s".to_string()), (1, "7s".to_string())];
-    assert_eq!(study.cells(&fixed), words(&[&["1KB", "7s"], &["1MB", "7s"]]));
+    assert_eq!(study.cells(&fixed), to_cells(&[&["1KB", "7s"], &["1MB", "7s"]]));
     let both = [(0, "2MB".to_string()), (1, "7s".to_string())];
-    assert_eq!(study.cells(&both), words(&[&["2MB", "7s"]]));
+    assert_eq!(study.cells(&both), to_cells(&[&["2MB", "7s"]]));
     let sets = study.sets_of(&all[1]);
     let sets: Vec<(&str, &str)> = sets.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     let expected = [("duration", "5s"), ("a.value", "1KB"), ("b.low", high), ("c", high)];
@@ -82,8 +82,8 @@ fn fixing_a_parameter_of_a_cell_list_leaves_its_first_cell() {
                 name = 'q'\nkeys = ['b']\n[[cell]]\np = 1\nq = 2\n[[cell]]\np = 3\nq = 4\n\
                 [measures]\nm = 'no_leader_max'\n";
     let study = read(text).unwrap();
-    assert_eq!(study.cells(&[]), words(&[&["1", "2"], &["3", "4"]]));
-    assert_eq!(study.cells(&[(1, "9".to_string())]), words(&[&["1", "9"]]));
+    assert_eq!(study.cells(&[]), to_cells(&[&["1", "2"], &["3", "4"]]));
+    assert_eq!(study.cells(&[(1, "9".to_string())]), to_cells(&[&["1", "9"]]));
 }
 
 #[test]
@@ -103,11 +103,12 @@ fn errors_have_a_location_and_suggest_the_closest_name() {
         ("values = [\"1KB\", \"1MB\"]", "", "6:1", "values"),
         ("title =", "titel =", "2:9", "`title`"),
     ];
-    for (old, new, place, says) in cases {
-        let problems = read(&SOUND.replacen(old, new, 1)).expect_err(new);
-        let told =
-            problems.iter().any(|p| p.place == format!("t.toml:{place}") && p.text.contains(says));
-        assert!(told, "{new}: {problems:?}");
+    for (old, new, location, expected_text) in cases {
+        let problems = read(&VALID_STUDY.replacen(old, new, 1)).expect_err(new);
+        let is_reported = problems
+            .iter()
+            .any(|p| p.place == format!("t.toml:{location}") && p.text.contains(expected_text));
+        assert!(is_reported, "{new}: {problems:?}");
     }
 }
 
@@ -120,7 +121,7 @@ fn table(study: &Study, outage: [[f64; 6]; 4], needless: [[f64; 6]; 4]) -> Table
 
 #[test]
 fn advice_reports_margin_cost_and_gain() {
-    let study = read(SOUND).unwrap();
+    let study = read(VALID_STUDY).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let long = low.map(|v| v + 160.0);
     let many = [9.0, 10.0, 11.0, 10.0, 9.0, 11.0];
@@ -145,20 +146,20 @@ fn advice_reports_margin_cost_and_gain() {
 /// The cells are payload x wait: (1KB, short), (1KB, long), (1MB, short), (1MB, long).
 #[test]
 fn turns_reports_which_parameters_decide_a_bound() {
-    let study = read(SOUND).unwrap();
+    let study = read(VALID_STUDY).unwrap();
     let bound = study.turns.as_ref().unwrap();
-    let told = |needless: [f64; 4]| {
+    let analyse = |needless: [f64; 4]| {
         let table = table(&study, [[1.0; 6]; 4], needless.map(|n| [n; 6]));
         (table.turns(&study, bound), table.ladder(&study, 1))
     };
-    let (text, steps) = told([9.0, 0.0, 8.0, 0.0]);
+    let (text, steps) = analyse([9.0, 0.0, 8.0, 0.0]);
     let decided = "Bound needless == 0: with wait 150-300 ms it is met in 0 of 2 cells; with wait 1-3 s it \
          is met in 2 of 2 cells.";
     assert_eq!(text, decided);
     let means: Vec<[f64; 2]> = steps.iter().map(|step| step.means).collect();
     assert_eq!(means, [[9.0, 8.0], [8.0, 0.0]]);
-    assert_eq!(told([0.0; 4]).0, "Bound needless == 0: it is met in 4 of 4 cells.");
-    let text = told([0.0, 0.0, 8.0, 0.0]).0;
+    assert_eq!(analyse([0.0; 4]).0, "Bound needless == 0: it is met in 4 of 4 cells.");
+    let text = analyse([0.0, 0.0, 8.0, 0.0]).0;
     let all = "Bound needless == 0: with payload 1 KB it is met in 2 of 2 cells; with payload 1 MB it \
          is met in 1 of 2 cells (with wait 150-300 ms it is not met, with wait 1-3 s it is met).";
     assert_eq!(text, all);
@@ -167,71 +168,77 @@ fn turns_reports_which_parameters_decide_a_bound() {
 #[test]
 fn bound_must_use_the_unit_of_its_column() {
     for (bound, fits) in [("2s", true), ("0", true), ("2000", false), ("2MB", false)] {
-        let study = read(&SOUND.replace("<= 2s", &format!("<= {bound}"))).unwrap();
-        let told = table(&study, [[1.0; 6]; 4], [[1.0; 6]; 4]).mismatch(&study);
-        assert_eq!(told.is_none(), fits, "{bound}: {told:?}");
+        let study = read(&VALID_STUDY.replace("<= 2s", &format!("<= {bound}"))).unwrap();
+        let mismatch = table(&study, [[1.0; 6]; 4], [[1.0; 6]; 4]).mismatch(&study);
+        assert_eq!(mismatch.is_none(), fits, "{bound}: {mismatch:?}");
     }
 }
 
 #[test]
 fn advice_reports_insignificant_differences() {
-    let study = read(SOUND).unwrap();
+    let study = read(VALID_STUDY).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let shifted = [101.0, 108.0, 121.0, 129.0, 142.0, 149.5];
     let none = [0.0; 6];
     let rare = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
     let table = table(&study, [low, shifted, low, low], [rare, none, none, none]);
     let advice = table.advice(&study);
-    let told = "these seeds tell no difference to wait 150-300 ms (";
-    assert!(advice[0].text.contains(told), "{}", advice[0].text);
+    let expected = "these seeds tell no difference to wait 150-300 ms (";
+    assert!(advice[0].text.contains(expected), "{}", advice[0].text);
     assert_eq!((advice[0].cell, &advice[0].as_good[..]), (Some(1), &[0][..]));
     assert!(advice[1].text.contains("no difference to wait 1-3 s. "), "{}", advice[1].text);
     assert!(advice[1].names(2) && advice[1].names(3) && !advice[1].names(0));
     assert!(advice[0].text.contains("makes no difference to outage"), "{}", advice[0].text);
     assert!(advice[1].text.contains("is this cell"), "the earlier cell wins a tie");
-    let nobody = Table {
-        cells: vec![Cell::of(words(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
+    let unmeasured = Table {
+        cells: vec![Cell::of(to_cells(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
         units: vec![None, None],
     };
-    let advice = nobody.advice(&study);
-    assert_eq!((advice[0].cell, nobody.front(&study)), (None, vec![false]));
+    let advice = unmeasured.advice(&study);
+    assert_eq!((advice[0].cell, unmeasured.front(&study)), (None, vec![false]));
     assert_eq!(advice[0].text, "payload 1 KB: needless was measured in no run.");
-    assert!(nobody.broken(&study, 0).is_empty(), "a missing metric violates no constraint");
+    assert!(unmeasured.broken(&study, 0).is_empty(), "a missing metric violates no constraint");
 }
 
 #[test]
 fn advice_explains_why_no_cell_is_recommended() {
-    let study = read(SOUND).unwrap();
-    let one = |outage: Option<f64>, needless: Option<f64>| Table {
+    let study = read(VALID_STUDY).unwrap();
+    let single_cell = |outage: Option<f64>, needless: Option<f64>| Table {
         cells: vec![Cell::of(
-            words(&[&["1KB", "x"]]).remove(0),
+            to_cells(&[&["1KB", "x"]]).remove(0),
             vec![vec![outage], vec![needless]],
         )],
         units: vec![Some(Unit::Time), Some(Unit::Count)],
     };
-    let told = |table: Table| table.advice(&study).remove(0).text;
-    assert!(told(one(Some(1.0), None)).ends_with(" needless was measured in no run."));
-    assert!(told(one(None, Some(1.0))).ends_with(" outage was measured in no run."));
-    assert!(told(one(Some(3_000.0), Some(1.0))).ends_with(" no cell keeps the constraints."));
-    assert!(told(one(Some(1.0), Some(1.0))).ends_with(" the only cell."));
+    let advice_text = |table: Table| table.advice(&study).remove(0).text;
+    assert!(
+        advice_text(single_cell(Some(1.0), None)).ends_with(" needless was measured in no run.")
+    );
+    assert!(advice_text(single_cell(None, Some(1.0))).ends_with(" outage was measured in no run."));
+    assert!(
+        advice_text(single_cell(Some(3_000.0), Some(1.0)))
+            .ends_with(" no cell keeps the constraints.")
+    );
+    assert!(advice_text(single_cell(Some(1.0), Some(1.0))).ends_with(" the only cell."));
 }
 
 #[test]
 fn advice_warns_when_an_interval_crosses_a_bound() {
-    let study = read(SOUND).unwrap();
-    let sure = [100.0; 6];
+    let study = read(VALID_STUDY).unwrap();
+    let constant = [100.0; 6];
     let wide = [0.0, 3_600.0, 0.0, 3_600.0, 0.0, 3_600.0];
     let few = [1.0; 6];
     let many = [9.0; 6];
-    let advice = table(&study, [sure, wide, sure, sure], [many, few, few, many]).advice(&study);
-    let told = "These seeds cannot tell that it keeps outage <= 2s: its outage is 1800 ms [";
-    assert!(advice[0].text.contains(told), "{}", advice[0].text);
+    let advice =
+        table(&study, [constant, wide, constant, constant], [many, few, few, many]).advice(&study);
+    let expected = "These seeds cannot tell that it keeps outage <= 2s: its outage is 1800 ms [";
+    assert!(advice[0].text.contains(expected), "{}", advice[0].text);
     assert!(!advice[1].text.contains("cannot tell that"), "{}", advice[1].text);
 }
 
 #[test]
 fn fewer_than_three_seeds_have_no_interval() {
-    let study = read(SOUND).unwrap();
+    let study = read(VALID_STUDY).unwrap();
     let values = [(100.0, 9.0), (160.0, 1.0), (100.0, 9.0), (160.0, 1.0)];
     for seeds in [1, 2] {
         let cells = study.cells(&[]).into_iter().zip(values);
@@ -258,7 +265,7 @@ fn numbers_and_values_are_formatted_readably() {
         ("ms/h".into(), "ms".into())
     );
     assert_eq!((shown_in("1/h", 3.0).0, shown_in("count", 3.0).0), ("/h".into(), String::new()));
-    for (value, said) in [
+    for (value, expected) in [
         ("150ms..300ms", "150-300 ms"),
         ("900ms..2s", "900 ms to 2 s"),
         ("1MB", "1 MB"),
@@ -266,7 +273,7 @@ fn numbers_and_values_are_formatted_readably() {
         ("same", "same"),
         ("p0 3ms, p100 4ms", "p0 3ms, p100 4ms"),
     ] {
-        assert_eq!(spoken(value), said);
+        assert_eq!(humanise_value(value), expected);
     }
     let column = Column::parse("c", "m / hour").unwrap();
     assert_eq!(column.number((3, Unit::Count), 10_000_000_000), Some(1_080.0));
@@ -334,15 +341,15 @@ proptest! {
         prop_assert_eq!((gap.value, gap.low, gap.high), (7.0, 7.0, 7.0));
         let half = |n: &u32| (f64::from(*n) + 1.0, (f64::from(*n) + 1.0) / 2.0);
         let halves: Vec<(f64, f64)> = noise.iter().map(half).collect();
-        let share = removed(&halves).unwrap();
+        let share = percent_reduction(&halves).unwrap();
         prop_assert!([share.value, share.low, share.high].iter().all(|v| (v - 50.0).abs() < 1e-9));
     }
 
     #[test]
     fn corrupt_study_file_does_not_panic(at in any::<prop::sample::Index>(), cut in 0usize..12, put in ".{0,3}") {
-        let mut text: Vec<char> = SOUND.chars().collect();
+        let mut text: Vec<char> = VALID_STUDY.chars().collect();
         let at = at.index(text.len());
-        text.splice(at..(at + cut).min(SOUND.len()), put.chars());
+        text.splice(at..(at + cut).min(VALID_STUDY.len()), put.chars());
         if let Err(problems) = read(&text.into_iter().collect::<String>()) {
             prop_assert!(problems.iter().all(|p| !p.text.is_empty() && !p.place.is_empty()));
         }

@@ -11,10 +11,10 @@
 
 use super::advice::Table;
 use super::definition::{Constraint, Study};
-use super::design::{Design, spoken};
+use super::design::{Design, humanise_value};
 
 /// The maximum depth of the decision tree.
-const DEPTH: usize = 2;
+const TREE_DEPTH_MAX: usize = 2;
 
 /// The effect of changing one parameter while the others stay fixed.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,25 +33,35 @@ impl Table {
     pub fn turns(&self, study: &Study, bound: &Constraint) -> String {
         let measured = |i: &usize| self.cells[*i].mean(bound.column).is_some();
         let cells: Vec<usize> = (0..self.cells.len()).filter(measured).collect();
-        format!("Bound {}: {}.", bound.text, self.told_of(study, bound, &cells, DEPTH))
+        format!(
+            "Bound {}: {}.",
+            bound.text,
+            self.describe_cells(study, bound, &cells, TREE_DEPTH_MAX)
+        )
     }
 
     fn holds(&self, bound: &Constraint, cell: usize) -> bool {
         self.cells[cell].mean(bound.column).is_some_and(|mean| bound.holds(mean))
     }
 
-    fn told_of(&self, study: &Study, bound: &Constraint, cells: &[usize], depth: usize) -> String {
-        let kept = cells.iter().filter(|i| self.holds(bound, **i)).count();
-        let all = cells.len();
-        match (kept, all) {
+    fn describe_cells(
+        &self,
+        study: &Study,
+        bound: &Constraint,
+        cells: &[usize],
+        depth: usize,
+    ) -> String {
+        let met = cells.iter().filter(|i| self.holds(bound, **i)).count();
+        let total = cells.len();
+        match (met, total) {
             (_, 0) => return "no cell has a value for this metric".into(),
             (0, 1) => return "it is not met".into(),
             (1, 1) => return "it is met".into(),
-            (0, _) => return format!("it is met in 0 of {all} cells"),
-            (_, _) if kept == all => return format!("it is met in {all} of {all} cells"),
+            (0, _) => return format!("it is met in 0 of {total} cells"),
+            (_, _) if met == total => return format!("it is met in {total} of {total} cells"),
             _ => {}
         }
-        let mixed = format!("it is met in {kept} of {all} cells");
+        let mixed = format!("it is met in {met} of {total} cells");
         if depth == 0 {
             return mixed;
         }
@@ -67,23 +77,26 @@ impl Table {
             parts
         };
         let impurity = |part: &[usize]| {
-            let kept = part.iter().filter(|i| self.holds(bound, **i)).count();
-            (kept * (part.len() - kept)) as f64 / part.len() as f64
+            let met = part.iter().filter(|i| self.holds(bound, **i)).count();
+            (met * (part.len() - met)) as f64 / part.len() as f64
         };
-        let left =
+        let impurity_after_split =
             |param: &usize| parts(*param).iter().map(|(_, part)| impurity(part)).sum::<f64>();
-        let best = (0..study.params.len()).min_by(|a, b| left(a).total_cmp(&left(b)));
-        let Some(best) = best.filter(|best| left(best) < impurity(cells)) else { return mixed };
-        let name = study.params[best].name.replace('_', " ");
-        let told = |(value, part): (&str, Vec<usize>)| {
-            let rest = self.told_of(study, bound, &part, depth - 1);
-            format!("with {name} {} {rest}", spoken(value))
+        let best = (0..study.params.len())
+            .min_by(|a, b| impurity_after_split(a).total_cmp(&impurity_after_split(b)));
+        let Some(best) = best.filter(|best| impurity_after_split(best) < impurity(cells)) else {
+            return mixed;
         };
-        let separator = if depth == DEPTH { "; " } else { ", " };
-        let told: Vec<String> = parts(best).into_iter().map(told).collect();
+        let name = study.params[best].name.replace('_', " ");
+        let descriptions = |(value, part): (&str, Vec<usize>)| {
+            let rest = self.describe_cells(study, bound, &part, depth - 1);
+            format!("with {name} {} {rest}", humanise_value(value))
+        };
+        let separator = if depth == TREE_DEPTH_MAX { "; " } else { ", " };
+        let descriptions: Vec<String> = parts(best).into_iter().map(descriptions).collect();
         match depth {
-            DEPTH => told.join(separator),
-            _ => format!("{mixed} ({})", told.join(separator)),
+            TREE_DEPTH_MAX => descriptions.join(separator),
+            _ => format!("{mixed} ({})", descriptions.join(separator)),
         }
     }
 
@@ -98,13 +111,14 @@ impl Table {
         let mean = |values: &[String]| {
             self.cells.iter().find(|cell| cell.params == values).and_then(|cell| cell.mean(column))
         };
-        let mut at: Vec<String> = study.params.iter().filter_map(|p| ends(p)[0].clone()).collect();
+        let mut current: Vec<String> =
+            study.params.iter().filter_map(|p| ends(p)[0].clone()).collect();
         let mut steps = Vec::new();
-        for (param, known) in study.params.iter().enumerate() {
-            let [Some(first), Some(last)] = ends(known) else { continue };
-            let before = mean(&at);
-            at[param] = last.clone();
-            if let (Some(before), Some(after)) = (before, mean(&at)) {
+        for (param, definition) in study.params.iter().enumerate() {
+            let [Some(first), Some(last)] = ends(definition) else { continue };
+            let before = mean(&current);
+            current[param] = last.clone();
+            if let (Some(before), Some(after)) = (before, mean(&current)) {
                 steps.push(Step { param, values: [first, last], means: [before, after] });
             }
         }

@@ -18,7 +18,7 @@ use super::row::Row;
 use super::spec::StudySpec;
 use crate::error::Error;
 use crate::session::Session;
-use crate::worker::child::{Ready, answer, requests, unexpected};
+use crate::worker::child::{Ready, requests, respond, unexpected_arguments};
 
 /// The first argument of a study's worker.
 pub const COMMAND: &str = "gauge";
@@ -66,20 +66,21 @@ pub fn arguments(spec: &StudySpec, memory: Size) -> Vec<String> {
 
 /// Handles requests until stdin is closed.
 pub fn serve(session: &Session, study: &str, arguments: &[String]) -> Result<(), Error> {
-    let spec = StudySpec::from_arguments(study, arguments).ok_or_else(|| unexpected(arguments))?;
+    let spec = StudySpec::from_arguments(study, arguments)
+        .ok_or_else(|| unexpected_arguments(arguments))?;
     let loaded = LoadedStudy::new(session, &spec)?;
-    answer(&Ready::new(&loaded.study.name));
-    let mut latest: Option<(usize, String, Arc<Scenario>)> = None;
+    respond(&Ready::new(&loaded.study.name));
+    let mut cached_cell: Option<(usize, String, Arc<Scenario>)> = None;
     for Request { cell, from, to } in requests(Request::parse)? {
-        if latest.as_ref().is_none_or(|(at, ..)| *at != cell) {
+        if cached_cell.as_ref().is_none_or(|(at, ..)| *at != cell) {
             let scenario = loaded.scenario(session, cell)?;
-            latest = Some((cell, loaded.key(&scenario), scenario));
+            cached_cell = Some((cell, loaded.key(&scenario), scenario));
         }
-        let Some((_, key, scenario)) = &latest else { continue };
+        let Some((_, key, scenario)) = &cached_cell else { continue };
         for seed in from..to {
             match seed::run::run(scenario, session.registry, &Options::seed(seed)) {
-                Ok(outcome) => answer(&Row::of(key, &outcome, &loaded.study.columns)),
-                Err(unrun) => answer(&NotRun { seed, unrun }),
+                Ok(outcome) => respond(&Row::of(key, &outcome, &loaded.study.columns)),
+                Err(unrun) => respond(&NotRun { seed, unrun }),
             }
         }
     }

@@ -14,28 +14,28 @@ use std::time::Duration;
 use seed::scenario::Scenario;
 
 use super::config::SweepConfig;
-use super::directory::{look, parse_result};
+use super::directory::{parse_result, read_unlocked};
 use super::envelope::Envelope;
 use super::outcome::SweepResult;
 use super::run::Sweep;
-use super::runner::{Isolation, Runner, Spent, Workers};
+use super::runner::{Isolation, PeakUsage, Runner, Workers};
 use super::spec::{LoadedSpec, RunSpec};
 use super::tally::Tally;
 use crate::changes::Changes;
 use crate::claims::accept::Spread;
 use crate::error::Error;
-use crate::parallel::{Stop, each};
+use crate::parallel::{Stop, for_each};
 use crate::result::SeedResult;
 use crate::session::Session;
 
 /// The wall time after which a seed is considered hung. It is generous, because the slowest seeds
 /// take a minute and the reports must not depend on the machine's speed.
-const PATIENCE: Duration = Duration::from_secs(600);
+const SEED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One entry of a batch: a scenario, its overrides and its seeds.
-pub struct Order {
+pub struct BatchEntry {
     /// The scenario's name or path, as given by the user.
-    pub asked: String,
+    pub name_or_path: String,
     /// The loaded scenario, with `sets` applied.
     pub scenario: Arc<Scenario>,
     /// Scenario keys to override, and their values.
@@ -44,16 +44,16 @@ pub struct Order {
     pub seeds: Range<u64>,
 }
 
-impl Order {
+impl BatchEntry {
     /// Loads the scenario and applies `sets`.
     pub fn new(
         session: &Session,
-        asked: &str,
+        name_or_path: &str,
         sets: Vec<(String, String)>,
         seeds: Range<u64>,
-    ) -> Result<Order, Error> {
-        let scenario = session.scenario(asked, &sets)?;
-        Ok(Order { asked: asked.to_string(), scenario, sets, seeds })
+    ) -> Result<BatchEntry, Error> {
+        let scenario = session.scenario(name_or_path, &sets)?;
+        Ok(BatchEntry { name_or_path: name_or_path.to_string(), scenario, sets, seeds })
     }
 
     /// Converts this entry's `runs` to a sweep result that does not depend on the build or the
@@ -65,7 +65,10 @@ impl Order {
     fn load(&self, session: &Session) -> Result<LoadedSpec, Error> {
         LoadedSpec::new(
             session,
-            RunSpec { changes: Changes::of_sets(self.sets.clone()), ..RunSpec::new(&self.asked) },
+            RunSpec {
+                changes: Changes::of_sets(self.sets.clone()),
+                ..RunSpec::new(&self.name_or_path)
+            },
         )
     }
 }
@@ -74,19 +77,19 @@ impl Order {
 #[derive(Default)]
 pub struct Runs {
     /// The result of each seed.
-    pub lines: BTreeMap<u64, SeedResult>,
+    pub results: BTreeMap<u64, SeedResult>,
     /// The totals over all seeds.
     pub tally: Tally,
     /// The peak wall time and memory of the runs.
-    pub spent: Spent,
+    pub peak_usage: PeakUsage,
 }
 
 /// The values of a metric over a range of seeds.
-pub enum Measured {
+pub enum MetricValues {
     /// Every seed has the metric. Holds the distribution and the unit.
-    All(Spread, String),
+    Complete(Spread, String),
     /// The metric is incomplete. Holds the number of seeds that have it, and the total.
-    Some(usize, usize),
+    Partial(usize, usize),
 }
 
 impl Runs {
@@ -94,31 +97,32 @@ impl Runs {
     pub fn subset(&self, seeds: Range<u64>) -> Option<Runs> {
         let mut subset = Runs::default();
         for seed in seeds {
-            let result = self.lines.get(&seed)?;
+            let result = self.results.get(&seed)?;
             subset.tally.add(result);
-            subset.lines.insert(seed, result.clone());
+            subset.results.insert(seed, result.clone());
         }
         Some(subset)
     }
 
     /// Returns the values of the metric `name` over `seeds`.
-    pub fn measure(&self, name: &str, seeds: &Range<u64>) -> Measured {
-        let lines: Vec<&SeedResult> =
-            self.lines.range(seeds.clone()).map(|(_, line)| line).collect();
+    pub fn metric(&self, name: &str, seeds: &Range<u64>) -> MetricValues {
+        let results: Vec<&SeedResult> =
+            self.results.range(seeds.clone()).map(|(_, result)| result).collect();
         let values: Vec<f64> =
-            lines.iter().filter_map(|line| line.measures.get(name).copied()).collect();
-        let unit = lines.iter().find_map(|line| line.units.get(name)).map_or("", String::as_str);
-        let some = values.len();
-        let all = lines.len();
+            results.iter().filter_map(|result| result.measures.get(name).copied()).collect();
+        let unit =
+            results.iter().find_map(|result| result.units.get(name)).map_or("", String::as_str);
+        let present = values.len();
+        let total = results.len();
         match Spread::of(values) {
-            Some(spread) if some == all => Measured::All(spread, unit.to_string()),
-            _ => Measured::Some(some, all),
+            Some(spread) if present == total => MetricValues::Complete(spread, unit.to_string()),
+            _ => MetricValues::Partial(present, total),
         }
     }
 
     /// Returns the sorted kinds of work for which any seed charged CPU time.
     pub fn charged(&self) -> Vec<String> {
-        let details = self.lines.values().filter_map(|line| line.details.as_ref());
+        let details = self.results.values().filter_map(|line| line.details.as_ref());
         let mut kinds: Vec<String> = details.flat_map(|details| details.charged.clone()).collect();
         kinds.sort();
         kinds.dedup();
@@ -139,71 +143,75 @@ pub struct Counters {
 /// have fewer seeds than there are workers. Returns `None` if `stop` ended the batch.
 pub fn run(
     session: &Session,
-    orders: &[Order],
+    entries: &[BatchEntry],
     jobs: usize,
     stop: Stop<'_>,
     counters: &Counters,
 ) -> Result<Option<Vec<Runs>>, Error> {
-    let most = orders.iter().map(|order| order.seeds.end - order.seeds.start).max();
-    let per_order = usize::try_from(most.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
+    let max_seeds = entries.iter().map(|entry| entry.seeds.end - entry.seeds.start).max();
+    let jobs_per_entry =
+        usize::try_from(max_seeds.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
     let workers = Workers {
-        jobs: per_order,
+        jobs: jobs_per_entry,
         isolation: Isolation::Processes,
-        seed_timeout: Some(PATIENCE),
+        seed_timeout: Some(SEED_TIMEOUT),
         ..Workers::default()
     };
     let failed = AtomicBool::new(false);
     let stop_all = &|| stop() || failed.load(Ordering::SeqCst);
     let run_one = |index: usize| {
-        let runs = run_order(session, &orders[index], &workers, stop_all, counters);
+        let runs = run_entry(session, &entries[index], &workers, stop_all, counters);
         failed.fetch_or(runs.is_err(), Ordering::SeqCst);
         runs
     };
     let mut all = BTreeMap::new();
-    each(orders.len(), (jobs / per_order).max(1), stop_all, run_one, |index, runs| {
+    for_each(entries.len(), (jobs / jobs_per_entry).max(1), stop_all, run_one, |index, runs| {
         all.insert(index, runs);
     });
     let all = all.into_values().collect::<Result<_, _>>()?;
     Ok((!stop()).then_some(all))
 }
 
-fn run_order(
+fn run_entry(
     session: &Session,
-    order: &Order,
+    entry: &BatchEntry,
     workers: &Workers,
     stop: Stop<'_>,
     counters: &Counters,
 ) -> Result<Runs, Error> {
-    let loaded = order.load(session)?;
-    let mut lines = stored(session, order)?;
-    counters.finished.fetch_add(lines.len() as u64, Ordering::Relaxed);
-    let done = lines.keys().copied().collect();
-    let runner = Runner::new(session, &loaded, order.seeds.clone().into(), done, None);
-    let spent = runner.run(workers, stop, &mut |result| {
-        lines.insert(result.seed, result);
+    let loaded = entry.load(session)?;
+    let mut results = stored_results(session, entry)?;
+    counters.finished.fetch_add(results.len() as u64, Ordering::Relaxed);
+    let done = results.keys().copied().collect();
+    let runner = Runner::new(session, &loaded, entry.seeds.clone().into(), done, None);
+    let peak_usage = runner.run(workers, stop, &mut |result| {
+        results.insert(result.seed, result);
         counters.finished.fetch_add(1, Ordering::Relaxed);
         Ok(())
     })?;
     let mut tally = Tally::default();
-    lines.values().for_each(|result| tally.add(result));
+    results.values().for_each(|result| tally.add(result));
     counters.failed.fetch_add(tally.failed, Ordering::Relaxed);
-    Ok(Runs { lines, tally, spent })
+    Ok(Runs { results, tally, peak_usage })
 }
 
 /// Returns the results for an entry that this build has stored in the scenario's default sweep.
-fn stored(session: &Session, order: &Order) -> Result<BTreeMap<u64, SeedResult>, Error> {
-    if !order.sets.is_empty() {
+fn stored_results(
+    session: &Session,
+    entry: &BatchEntry,
+) -> Result<BTreeMap<u64, SeedResult>, Error> {
+    if !entry.sets.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let sweep = Sweep::new(session, SweepConfig::new(&order.asked))?;
+    let sweep = Sweep::new(session, SweepConfig::new(&entry.name_or_path))?;
     let directory = sweep.directory();
     if !directory.is_dir() {
         return Ok(BTreeMap::new());
     }
-    let (envelope, lines, _) = look(&directory)?;
+    let (envelope, lines, _) = read_unlocked(&directory)?;
     if !envelope.same_inputs(&Envelope::new(sweep.loaded(), sweep.seeds())?) {
         return Ok(BTreeMap::new());
     }
-    let wanted = lines.range(order.seeds.clone());
+    let wanted = lines.range(entry.seeds.clone());
     wanted.map(|(seed, line)| Ok((*seed, parse_result(*seed, line)?))).collect()
 }

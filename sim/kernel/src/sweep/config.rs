@@ -108,11 +108,11 @@ pub struct Policy {
 
 impl Policy {
     /// Returns an empty tally for one of `shards` shards.
-    pub(super) fn tally(&self, shards: u64, is_cure: bool) -> Tally {
+    pub(super) fn tally(&self, shards: u64, is_fix: bool) -> Tally {
         let mut tally = Tally::of(shards, self.tolerance);
         tally.known = self.known.clone();
         tally.new_only = self.new_only;
-        tally.is_cure = is_cure;
+        tally.is_fix = is_fix;
         tally
     }
 }
@@ -129,7 +129,7 @@ impl SeedList {
     /// Reads the list, and the file next to it that records which build each scenario failed with.
     pub fn read(path: &Path) -> Result<SeedList, Error> {
         let text = host::text::read(path)?;
-        Ok(SeedList { path: path.into(), text, origins: origin::read_beside(path)? })
+        Ok(SeedList { path: path.into(), text, origins: origin::read_sidecar(path)? })
     }
 
     /// Rejects a list that names only nonexistent scenarios. Warns about lines that will be skipped

@@ -17,7 +17,7 @@ use seed::plan::Fired;
 use crate::result::SeedResult;
 
 /// An event is part of a node's state if it occurred at most this long before the fault.
-const JUST_NS: Time = 10_000_000;
+const RECENT_EVENT_NS: Time = 10_000_000;
 
 /// A node's state, and the kind of fault that hit it.
 pub type Pair = (String, String);
@@ -28,8 +28,10 @@ pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
     let mut pairs = BTreeMap::new();
     for fault in &outcome.fired {
         let before = &outcome.trace[..outcome.trace.partition_point(|line| line.at <= fault.at)];
-        let before = &before
-            [..before.iter().rposition(|l| l.at < fault.at || is_nodes(l)).map_or(0, |i| i + 1)];
+        let before = &before[..before
+            .iter()
+            .rposition(|l| l.at < fault.at || is_from_node(l))
+            .map_or(0, |i| i + 1)];
         for host in &fault.hosts {
             for state in states(before, &outcome.fired, (fault, host)) {
                 pairs.entry((state, fault.kind.clone())).or_insert(fault.at);
@@ -40,12 +42,12 @@ pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
 }
 
 /// Returns whether a node emitted this trace line, as opposed to the simulator.
-fn is_nodes(line: &Line) -> bool {
+fn is_from_node(line: &Line) -> bool {
     !matches!(line.source, "fault" | "host" | "phase")
 }
 
 /// Returns the states that `host` was in when `fault` hit it.
-fn states(before: &[Line], all: &[Fired], (fault, host): (&Fired, &String)) -> Vec<String> {
+fn states(before: &[Line], all_faults: &[Fired], (fault, host): (&Fired, &String)) -> Vec<String> {
     let number = host.strip_prefix('n').and_then(|n| n.parse::<usize>().ok()?.checked_sub(1));
     let role = match number.and_then(|n| before.last()?.marks.get(n)) {
         Some('L' | '*') => "leader",
@@ -54,14 +56,17 @@ fn states(before: &[Line], all: &[Fired], (fault, host): (&Fired, &String)) -> V
         Some('~') => "standing still",
         _ => "follower",
     };
-    let just = before.iter().rev().take_while(|line| line.at + JUST_NS >= fault.at);
-    let said = { just }.find(|line| line.host == *host && line.source != "fault");
-    let lies_on = |other: &&Fired| {
-        let lasts = other.lasts == 0 || fault.at < other.at + other.lasts;
-        other.at < fault.at && lasts && other.hosts.contains(host)
+    let recent = before.iter().rev().take_while(|line| line.at + RECENT_EVENT_NS >= fault.at);
+    let last_event = { recent }.find(|line| line.host == *host && line.source != "fault");
+    let is_active_on_host = |other: &&Fired| {
+        let is_ongoing = other.lasts == 0 || fault.at < other.at + other.lasts;
+        other.at < fault.at && is_ongoing && other.hosts.contains(host)
     };
-    let after = said.map(|line| format!("{role}, after {}", line.word));
-    let under = all.iter().filter(lies_on).map(|other| format!("{role}, under {}", other.kind));
+    let after = last_event.map(|line| format!("{role}, after {}", line.word));
+    let under = all_faults
+        .iter()
+        .filter(is_active_on_host)
+        .map(|other| format!("{role}, under {}", other.kind));
     [role.to_string()].into_iter().chain(after).chain(under).collect()
 }
 
@@ -112,14 +117,15 @@ mod tests {
             lasts,
             ..Fired::default()
         };
-        let trace = [line(1, "n2", "leader"), line(2 * JUST_NS, "n1", "follower")];
-        let all = [fault("pause", 0, 1), fault("thread_stall", 0, 0), fault("crash", JUST_NS, 0)];
-        let of = |before, fault: &Fired| states(before, &all, (fault, &fault.hosts[0]));
+        let trace = [line(1, "n2", "leader"), line(2 * RECENT_EVENT_NS, "n1", "follower")];
+        let all =
+            [fault("pause", 0, 1), fault("thread_stall", 0, 0), fault("crash", RECENT_EVENT_NS, 0)];
+        let states_of = |before, fault: &Fired| states(before, &all, (fault, &fault.hosts[0]));
         assert_eq!(
-            of(&trace[..1], &all[2]),
+            states_of(&trace[..1], &all[2]),
             ["leader", "leader, after leader", "leader, under thread_stall"]
         );
-        let later = of(&trace, &fault("crash", 2 * JUST_NS, 0));
+        let later = states_of(&trace, &fault("crash", 2 * RECENT_EVENT_NS, 0));
         assert_eq!(later, ["leader", "leader, under thread_stall", "leader, under crash"]);
     }
 }

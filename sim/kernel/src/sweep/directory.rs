@@ -8,46 +8,55 @@ use super::envelope::{Envelope, SCHEMA};
 use crate::error::Error;
 use crate::result::SeedResult;
 use crate::result_store::{
-    Foreign, Lines, ResultFile, check_format, lock, parse, parse_envelope, read, whole,
+    Lines, OnMismatch, ResultFile, check_format, lock, parse, parse_envelope, read, seal_all,
 };
 
 /// A directory that is open for writing.
-pub struct Opened {
-    pub ledger: ResultFile,
+pub struct OpenedDirectory {
+    pub results_file: ResultFile,
     /// The results that were already stored.
     pub lines: Lines,
     /// The number of corrupt lines that were dropped.
     pub damaged: usize,
     /// The stored envelope, if it is from a different build. In that case no results may be added.
-    pub other: Option<Envelope>,
+    pub foreign_envelope: Option<Envelope>,
 }
 
 /// Opens or creates a directory for results under `envelope`.
-pub fn open(dir: &Path, envelope: &Envelope, foreign: Foreign) -> Result<Opened, Error> {
-    let nothing = || Error::data(format!("{}: there is no sweep to resume", dir.display()));
-    if foreign == Foreign::Demand && !dir.is_dir() {
-        return Err(nothing());
+pub fn open(
+    dir: &Path,
+    envelope: &Envelope,
+    foreign: OnMismatch,
+) -> Result<OpenedDirectory, Error> {
+    let no_sweep_error = || Error::data(format!("{}: there is no sweep to resume", dir.display()));
+    if foreign == OnMismatch::RequireExisting && !dir.is_dir() {
+        return Err(no_sweep_error());
     }
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
     let lock = lock(dir)?;
     let stored_bytes = read(&dir.join("envelope.json"))?;
-    if stored_bytes.is_none() && foreign == Foreign::Demand {
-        return Err(nothing());
+    if stored_bytes.is_none() && foreign == OnMismatch::RequireExisting {
+        return Err(no_sweep_error());
     }
     let stored: Option<Envelope> = stored_bytes.as_deref().map(parse_envelope);
-    let same = stored.as_ref().is_none_or(|stored| stored.same_inputs(envelope));
+    let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(envelope));
     let bytes = read(&dir.join("results.jsonl"))?.unwrap_or_default();
-    if let Some(stored) = stored.filter(|_| !same && !bytes.is_empty())
-        && foreign != Foreign::Replace
+    if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
+        && foreign != OnMismatch::Replace
     {
         check_format(dir, &stored_bytes.unwrap_or_default(), SCHEMA)?;
         let why = if stored.same_build(envelope) || !stored.same_request(envelope) {
             "contains a sweep of another scenario or options; choose another --out, or delete \
              the directory"
-        } else if foreign == Foreign::Demand {
+        } else if foreign == OnMismatch::RequireExisting {
             let (lines, damaged) = parse(&bytes);
-            let ledger = ResultFile::reopen(dir, lock, bytes.len())?;
-            return Ok(Opened { ledger, lines, damaged, other: Some(stored) });
+            let results_file = ResultFile::reopen(dir, lock, bytes.len())?;
+            return Ok(OpenedDirectory {
+                results_file,
+                lines,
+                damaged,
+                foreign_envelope: Some(stored),
+            });
         } else {
             "contains results from another build of this program or of the programs under test, \
              which cannot be mixed with new results; use `merge` to summarise them, or start \
@@ -55,14 +64,14 @@ pub fn open(dir: &Path, envelope: &Envelope, foreign: Foreign) -> Result<Opened,
         };
         return Err(Error::data(format!("{}: {why}", dir.display())));
     }
-    let (lines, damaged) = if same { parse(&bytes) } else { (Lines::new(), 0) };
-    let ledger = ResultFile::begin(dir, lock, envelope, &whole(&lines))?;
-    Ok(Opened { ledger, lines, damaged, other: None })
+    let (lines, damaged) = if same_inputs { parse(&bytes) } else { (Lines::new(), 0) };
+    let results_file = ResultFile::create(dir, lock, envelope, &seal_all(&lines))?;
+    Ok(OpenedDirectory { results_file, lines, damaged, foreign_envelope: None })
 }
 
 /// Reads a directory without locking it. Returns its envelope, its results and the number of
 /// corrupt lines.
-pub fn look(dir: &Path) -> Result<(Envelope, Lines, usize), Error> {
+pub fn read_unlocked(dir: &Path) -> Result<(Envelope, Lines, usize), Error> {
     let path = dir.join("envelope.json");
     let bytes = read(&path)?.unwrap_or_default();
     check_format(dir, &bytes, SCHEMA)?;
@@ -90,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    fn of_build(program: &str) -> Envelope {
+    fn envelope_for_build(program: &str) -> Envelope {
         Envelope { program: program.to_string(), ..Envelope::default() }
     }
 
@@ -102,40 +111,40 @@ mod tests {
     fn sweep_resumes_only_with_a_matching_envelope() {
         let dir = std::env::temp_dir().join(format!("wavetank-ledger-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
-        let one = of_build("1");
-        let two = of_build("2");
-        let mut first = open(&dir, &one, Foreign::Refuse).unwrap();
-        let locked = open(&dir, &one, Foreign::Refuse).err().unwrap();
+        let one = envelope_for_build("1");
+        let two = envelope_for_build("2");
+        let mut first = open(&dir, &one, OnMismatch::Refuse).unwrap();
+        let locked = open(&dir, &one, OnMismatch::Refuse).err().unwrap();
         assert_eq!(locked.code, exit::IO);
         for seed in [4, 2] {
-            first.ledger.append(&line(seed)).unwrap();
+            first.results_file.append(&line(seed)).unwrap();
         }
         drop(first);
-        let refused = |envelope: &Envelope| open(&dir, envelope, Foreign::Refuse).err().unwrap();
+        let refused = |envelope: &Envelope| open(&dir, envelope, OnMismatch::Refuse).err().unwrap();
         assert_eq!(refused(&two).code, exit::DATA);
         assert!(refused(&two).text.contains("another build of this program"));
         let other = Envelope { contents: "2".to_string(), ..one.clone() };
         assert!(refused(&other).text.contains("another scenario or options"));
-        let mut again = open(&dir, &one, Foreign::Refuse).unwrap();
-        assert_eq!(again.lines.keys().collect::<Vec<_>>(), [&2, &4]);
-        again.ledger.tidy().unwrap();
-        drop(again);
+        let mut reopened = open(&dir, &one, OnMismatch::Refuse).unwrap();
+        assert_eq!(reopened.lines.keys().collect::<Vec<_>>(), [&2, &4]);
+        reopened.results_file.compact().unwrap();
+        drop(reopened);
         let mut other_seeds = one.clone();
         other_seeds.sweep.seeds = "0..9".to_string();
-        assert_eq!(open(&dir, &other_seeds, Foreign::Demand).unwrap().lines.len(), 2);
-        assert_eq!(look(&dir).unwrap().0, other_seeds);
-        assert!(open(&dir, &two, Foreign::Replace).unwrap().lines.is_empty());
-        open(&dir, &one, Foreign::Refuse).unwrap().ledger.append(&line(3)).unwrap();
-        let opened = open(&dir, &two, Foreign::Demand).unwrap();
-        assert_eq!((opened.other, opened.lines.len()), (Some(one.clone()), 1));
-        drop(opened.ledger);
+        assert_eq!(open(&dir, &other_seeds, OnMismatch::RequireExisting).unwrap().lines.len(), 2);
+        assert_eq!(read_unlocked(&dir).unwrap().0, other_seeds);
+        assert!(open(&dir, &two, OnMismatch::Replace).unwrap().lines.is_empty());
+        open(&dir, &one, OnMismatch::Refuse).unwrap().results_file.append(&line(3)).unwrap();
+        let opened = open(&dir, &two, OnMismatch::RequireExisting).unwrap();
+        assert_eq!((opened.foreign_envelope, opened.lines.len()), (Some(one.clone()), 1));
+        drop(opened.results_file);
         let mut changed = two.clone();
         changed.sweep.arguments = vec!["--set".to_string(), "a=1".to_string()];
-        let refused = open(&dir, &changed, Foreign::Demand).err().unwrap();
+        let refused = open(&dir, &changed, OnMismatch::RequireExisting).err().unwrap();
         assert!(refused.text.contains("another scenario or options"));
-        assert_eq!(look(&dir).unwrap().0, one, "the stored envelope is unchanged");
+        assert_eq!(read_unlocked(&dir).unwrap().0, one, "the stored envelope is unchanged");
         fs::remove_dir_all(&dir).unwrap();
-        assert_eq!(open(&dir, &one, Foreign::Demand).err().unwrap().code, exit::DATA);
+        assert_eq!(open(&dir, &one, OnMismatch::RequireExisting).err().unwrap().code, exit::DATA);
         assert!(!dir.exists(), "a missing directory is not created");
     }
 
@@ -146,9 +155,10 @@ mod tests {
         let later = json!({"schema": SCHEMA + 1, "tool": "9.1.0", "program": 1});
         fs::write(dir.join("envelope.json"), later.to_string()).unwrap();
         fs::write(dir.join("results.jsonl"), "{}\n").unwrap();
-        let looked = look(&dir).err().unwrap();
-        let opened = open(&dir, &of_build("1"), Foreign::Demand).err().unwrap();
-        for refused in [looked, opened] {
+        let read_error = read_unlocked(&dir).err().unwrap();
+        let open_error =
+            open(&dir, &envelope_for_build("1"), OnMismatch::RequireExisting).err().unwrap();
+        for refused in [read_error, open_error] {
             assert_eq!(refused.code, exit::DATA);
             assert!(refused.text.contains("in format 3, written by version 9.1.0;"), "{refused:?}");
         }

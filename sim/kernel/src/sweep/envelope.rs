@@ -38,13 +38,13 @@ pub struct Envelope {
     /// A hash of the seeds, if they came from a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed: Option<String>,
-    pub sweep: Request,
+    pub sweep: Invocation,
 }
 
 /// The command line of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Request {
+pub struct Invocation {
     /// The scenario's name or path.
     pub asked: String,
     pub arguments: Vec<String>,
@@ -73,14 +73,14 @@ impl Envelope {
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
             scenario: scenario.name.clone(),
-            scenario_hash: Some(Origin::here(scenario).scenario),
+            scenario_hash: Some(Origin::current(scenario).scenario),
             tables: Some(tables.into_iter().map(hash).collect()),
-            contents: loaded.contents(),
+            contents: loaded.inputs_hash(),
             listed: seeds
                 .listed
                 .as_ref()
                 .map(|listed| short_hash(format!("{listed:?}").as_bytes())),
-            sweep: Request {
+            sweep: Invocation {
                 asked: loaded.spec.scenario.clone(),
                 arguments: loaded.spec.arguments(),
                 seeds: format!("{:?}", seeds.range),

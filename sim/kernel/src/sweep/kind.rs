@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 
 /// The number of words of a violation's text that identify its kind.
-const PLACE_WORDS: usize = 16;
+const SIGNATURE_WORDS: usize = 16;
 /// The supported version of the file format.
 const FORMAT: u64 = 1;
 
@@ -33,19 +33,19 @@ pub struct Kind {
 }
 
 /// Normalises a violation's text into the `place` of its kind.
-pub(super) fn place(text: &str) -> String {
+pub(super) fn signature(text: &str) -> String {
     let has_digit = |part: &str| part.contains(|c: char| c.is_ascii_digit());
     // Reduce a source location such as `src/log.rs:12:5` to its file.
-    let word = |word| match str::split_once(word, ".rs:") {
+    let normalise_word = |word| match str::split_once(word, ".rs:") {
         Some((file, _)) => file,
         None if has_digit(word) || word == "absent" => "#",
         None => word,
     };
     // Text after a semicolon is detail, and is ignored.
     let mut words: Vec<&str> =
-        text.split(';').next().unwrap_or(text).split_whitespace().map(word).collect();
+        text.split(';').next().unwrap_or(text).split_whitespace().map(normalise_word).collect();
     words.dedup();
-    words.truncate(PLACE_WORDS);
+    words.truncate(SIGNATURE_WORDS);
     words.join(" ")
 }
 
@@ -54,7 +54,7 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
     if !path.exists() {
         return Ok(BTreeSet::new());
     }
-    let one = |line: &str| {
+    let parse_line = |line: &str| {
         let value: serde_json::Value =
             serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
         match value["format"].as_u64() {
@@ -69,8 +69,8 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
     };
     let text = host::text::read(path)?;
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    let at = |number: u64, why| Error::data(format!("{}:{number}: {why}", path.display()));
-    lines.map(|(number, line)| one(line).map_err(|why| at(number, why))).collect()
+    let line_error = |number: u64, why| Error::data(format!("{}:{number}: {why}", path.display()));
+    lines.map(|(number, line)| parse_line(line).map_err(|why| line_error(number, why))).collect()
 }
 
 /// Serialises kinds in the format that [`read`] parses.
@@ -84,12 +84,21 @@ mod tests {
 
     #[test]
     fn signature_ignores_numbers_but_not_words() {
-        let voted = place("n5 voted for n4 and, after its power loss, for n5 (term 2)");
+        let voted = signature("n5 voted for n4 and, after its power loss, for n5 (term 2)");
         assert_eq!(voted, "# voted for # and, after its power loss, for # (term #");
-        assert_eq!(voted, place("n1 voted for n12 and, after its power loss, for n3 (term 40)"));
-        assert_ne!(voted, place("n1 voted for n2 and then for n3 (term 4)"));
-        assert_eq!(place("n1, n2, n3 lag; n4 is down"), place("n2 lag"));
-        assert_eq!(place("n1: panic at src/log.rs:12:5"), place("n2: panic at src/log.rs:99:1"));
-        assert_ne!(place("n1: panic at src/log.rs:12:5"), place("n1: panic at src/wal.rs:12:5"));
+        assert_eq!(
+            voted,
+            signature("n1 voted for n12 and, after its power loss, for n3 (term 40)")
+        );
+        assert_ne!(voted, signature("n1 voted for n2 and then for n3 (term 4)"));
+        assert_eq!(signature("n1, n2, n3 lag; n4 is down"), signature("n2 lag"));
+        assert_eq!(
+            signature("n1: panic at src/log.rs:12:5"),
+            signature("n2: panic at src/log.rs:99:1")
+        );
+        assert_ne!(
+            signature("n1: panic at src/log.rs:12:5"),
+            signature("n1: panic at src/wal.rs:12:5")
+        );
     }
 }

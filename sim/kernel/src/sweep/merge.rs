@@ -19,7 +19,7 @@ use host::text::quoted;
 use seed::outcome::exit;
 
 use super::config::Policy;
-use super::directory::{self, look, parse_result};
+use super::directory::{self, parse_result, read_unlocked};
 use super::envelope::Envelope;
 use super::other_build::OtherBuild;
 use super::outcome::{Gap, SweepResult};
@@ -27,13 +27,13 @@ use super::rerun;
 use super::spec::{LoadedSpec, RunSpec};
 use super::state::Event;
 use crate::error::Error;
-use crate::result_store::{Foreign, Lines};
+use crate::result_store::{Lines, OnMismatch};
 use crate::seeds::{Seeds, Shard, seeds, shard};
 use crate::session::Session;
-use crate::{json, kept};
+use crate::{json, saved_plans};
 
 /// The maximum number of missing seeds that are listed.
-const NAMED_MAX: usize = 10;
+const LISTED_SEEDS_MAX: usize = 10;
 
 /// The combined contents of the input directories.
 struct Union {
@@ -56,7 +56,7 @@ pub fn merge(
     observer: &mut dyn FnMut(Event<'_>),
 ) -> Result<SweepResult, Error> {
     let started = Instant::now();
-    refuse_overlap(dirs, out)?;
+    reject_overlap(dirs, out)?;
     let union = union(session, dirs)?;
     let spec = stored_spec(&union.envelope)?;
     // The stored arguments already include whatever the sweep took from its plan.
@@ -64,41 +64,41 @@ pub fn merge(
     as_stored.changes.faults_only = true;
     let loaded = LoadedSpec::new(session, as_stored)?;
     let scenario = &loaded.scenario;
-    let here = Envelope::new(&loaded, &union.seeds)?;
-    let other_build = other_build(session, &union.envelope, &here, &dirs[0])?;
-    let mut ledger = directory::open(out, &union.envelope, Foreign::Refuse)?.ledger;
-    ledger.replace(&union.lines)?;
-    let mut tally = policy.tally(1, session.is_cure(&spec.scenario, scenario));
+    let local_envelope = Envelope::new(&loaded, &union.seeds)?;
+    let other_build = check_build(session, &union.envelope, &local_envelope, &dirs[0])?;
+    let mut results_file = directory::open(out, &union.envelope, OnMismatch::Refuse)?.results_file;
+    results_file.replace(&union.lines)?;
+    let mut tally = policy.tally(1, session.is_fix(&spec.scenario, scenario));
     for (seed, line) in &union.lines {
         let result = parse_result(*seed, line)?;
         tally.add(&result);
         observer(Event::Seed { result: &result, json: line });
     }
-    let mut gaps = Vec::from_iter(missing(&union));
+    let mut gaps = Vec::from_iter(missing_seeds(&union));
     gaps.extend(incomplete_shards(&union, &spec, session.registry.program()));
     gaps.extend(union.empty.iter().cloned().map(Gap::Directory));
     // Replaying saved plans with this build proves nothing about the results of a different build.
-    let kept = match other_build {
+    let replayed_plans = match other_build {
         Some(_) => Vec::new(),
-        None => kept::replay(session, &spec.scenario, scenario, false)?,
+        None => saved_plans::replay(session, &spec.scenario, scenario, false)?,
     };
     Ok(SweepResult {
         spec,
-        kept,
+        replayed_plans,
         gaps,
         origin: Some(union.envelope.origin()),
         other_build,
         aborted: (!union.empty.is_empty()).then_some(exit::DATA),
         elapsed: started.elapsed(),
-        results: ledger.path.clone(),
+        results: results_file.path.clone(),
         ..SweepResult::new(session, &loaded, union.seeds, tally)
     })
 }
 
 /// Rejects an output directory that is also an input.
-fn refuse_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
-    let place = |dir: &Path| std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf());
-    if dirs.iter().any(|dir| place(dir) == place(out)) {
+fn reject_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
+    let canonical = |dir: &Path| std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf());
+    if dirs.iter().any(|dir| canonical(dir) == canonical(out)) {
         let text = format!("{}: --out must not be one of the directories to merge", out.display());
         return Err(Error::usage(text));
     }
@@ -106,16 +106,16 @@ fn refuse_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
 }
 
 /// Reports results from a different build, and rejects results of a different scenario.
-fn other_build(
+fn check_build(
     session: &Session,
-    then: &Envelope,
-    now: &Envelope,
+    stored: &Envelope,
+    local: &Envelope,
     dir: &Path,
 ) -> Result<Option<OtherBuild>, Error> {
-    let other = OtherBuild::of(then, now);
+    let other = OtherBuild::of(stored, local);
     match &other {
-        Some(other) => session.note(&other.note(dir, &now.scenario)),
-        None if then.same_inputs(now) => {}
+        Some(other) => session.note(&other.note(dir, &local.scenario)),
+        None if stored.same_inputs(local) => {}
         None => {
             let text = "the scenario or plan has changed since this sweep was run";
             return Err(Error::data(format!("{}: {text}", dir.display())));
@@ -127,15 +127,15 @@ fn other_build(
 fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
     let mut all: Option<Union> = None;
     let mut empty = Vec::new();
-    let begun =
+    let has_sweep =
         |dir: &&PathBuf| dir.join("envelope.json").exists() || dir.join("results.jsonl").exists();
-    let any = dirs.iter().any(|dir| begun(&dir));
+    let any_has_sweep = dirs.iter().any(|dir| has_sweep(&dir));
     for dir in dirs {
-        if any && !begun(&dir) {
+        if any_has_sweep && !has_sweep(&dir) {
             empty.push(dir.clone());
             continue;
         }
-        let (envelope, lines, damaged) = look(dir)?;
+        let (envelope, lines, damaged) = read_unlocked(dir)?;
         if envelope.listed.is_some() {
             let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
                  range";
@@ -148,8 +148,8 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
         let range = seeds(&envelope.sweep.seeds).map_err(|why| {
             Error::data(format!("{}: invalid envelope.json: {why}", dir.display()))
         })?;
-        let of = shard(&envelope.sweep.shard);
-        let part = (dir.clone(), Seeds::of(range.clone(), of.unwrap_or_default()));
+        let parsed_shard = shard(&envelope.sweep.shard);
+        let part = (dir.clone(), Seeds::of(range.clone(), parsed_shard.unwrap_or_default()));
         let Some(union) = &mut all else {
             all = Some(Union {
                 envelope,
@@ -169,8 +169,8 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
             )));
         }
         union.parts.push(part);
-        let hull = &mut union.seeds.range;
-        *hull = hull.start.min(range.start)..hull.end.max(range.end);
+        let merged_range = &mut union.seeds.range;
+        *merged_range = merged_range.start.min(range.start)..merged_range.end.max(range.end);
         for (seed, line) in lines {
             add(&mut union.lines, seed, line)?;
         }
@@ -188,13 +188,13 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
 /// Adds a result. If it contradicts an earlier result for the seed, the seed becomes flaky.
 fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
     match lines.entry(seed) {
-        Entry::Vacant(place) => {
-            place.insert(text);
+        Entry::Vacant(vacant) => {
+            vacant.insert(text);
         }
-        Entry::Occupied(mut there) if *there.get() != text => {
+        Entry::Occupied(mut existing) if *existing.get() != text => {
             let flaky =
-                rerun::compare(parse_result(seed, there.get())?, &parse_result(seed, &text)?);
-            there.insert(json::to_string(&flaky));
+                rerun::compare(parse_result(seed, existing.get())?, &parse_result(seed, &text)?);
+            existing.insert(json::to_string(&flaky));
         }
         Entry::Occupied(_) => {}
     }
@@ -203,17 +203,17 @@ fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
 
 /// Reconstructs the run spec of the sweep that wrote `envelope`.
 fn stored_spec(envelope: &Envelope) -> Result<RunSpec, Error> {
-    let request = &envelope.sweep;
-    let spec = RunSpec::from_arguments(&request.asked, &request.arguments);
+    let invocation = &envelope.sweep;
+    let spec = RunSpec::from_arguments(&invocation.asked, &invocation.arguments);
     spec.filter(|spec| !spec.scenario.is_empty())
         .ok_or_else(|| Error::data("envelope.json does not record a valid scenario and arguments"))
 }
 
 /// Returns the seeds that are in none of the directories.
-fn missing(Union { seeds, lines, .. }: &Union) -> Option<Gap> {
+fn missing_seeds(Union { seeds, lines, .. }: &Union) -> Option<Gap> {
     let count = seeds.count().saturating_sub(lines.len() as u64);
     let absent = seeds.range.clone().filter(|seed| !lines.contains_key(seed));
-    (count > 0).then(|| Gap::Seeds { count, first: absent.take(NAMED_MAX).collect() })
+    (count > 0).then(|| Gap::Seeds { count, first: absent.take(LISTED_SEEDS_MAX).collect() })
 }
 
 /// Returns the shards that have missing seeds. Returns nothing unless all directories are shards of
@@ -229,26 +229,26 @@ fn incomplete_shards(
     {
         return Vec::new();
     }
-    let mut there: BTreeMap<u64, u64> = BTreeMap::new();
-    lines.keys().for_each(|seed| *there.entry(seed % shard.of + 1).or_default() += 1);
-    let typed = format!(" {}{}", quoted(&spec.scenario), spec.typed());
-    let one = |number| {
+    let mut finished_by_shard: BTreeMap<u64, u64> = BTreeMap::new();
+    lines.keys().for_each(|seed| *finished_by_shard.entry(seed % shard.of + 1).or_default() += 1);
+    let arguments = format!(" {}{}", quoted(&spec.scenario), spec.shell_arguments());
+    let shard_gap = |number| {
         let seeds = Seeds::of(range.clone(), Shard { number, of: shard.of });
-        let had = there.get(&number).copied().unwrap_or(0);
-        let all = seeds.count();
+        let finished = finished_by_shard.get(&number).copied().unwrap_or(0);
+        let total = seeds.count();
         let dir = parts.iter().find(|(_, part)| *part == seeds).map(|(dir, _)| dir.clone());
-        let dir = dir.unwrap_or_else(|| sibling(first, shard.number, number));
+        let dir = dir.unwrap_or_else(|| sibling_shard_dir(first, shard.number, number));
         let shard = seeds.shard;
         let dir = quoted(&dir.display().to_string());
         let command =
-            format!("{program} sweep{typed} --seeds {range:?} --shard {shard} --out {dir}");
-        (had < all).then_some(Gap::Shard { shard, finished: had, total: all, command })
+            format!("{program} sweep{arguments} --seeds {range:?} --shard {shard} --out {dir}");
+        (finished < total).then_some(Gap::Shard { shard, finished, total, command })
     };
-    (1..=shard.of).filter_map(one).collect()
+    (1..=shard.of).filter_map(shard_gap).collect()
 }
 
 /// Guesses the directory of shard `other`, given that `dir` is the directory of shard `own`.
-fn sibling(dir: &Path, own: u64, other: u64) -> PathBuf {
+fn sibling_shard_dir(dir: &Path, own: u64, other: u64) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
     let is_numbered = name[stem.len()..].parse() == Ok(own);
@@ -287,7 +287,7 @@ mod tests {
             parts: Vec::new(),
             empty: Vec::new(),
         };
-        assert_eq!(missing(&union), Some(Gap::Seeds { count: 3, first: vec![0, 2, 4] }));
+        assert_eq!(missing_seeds(&union), Some(Gap::Seeds { count: 3, first: vec![0, 2, 4] }));
     }
 
     #[test]

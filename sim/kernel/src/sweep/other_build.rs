@@ -10,7 +10,7 @@ use super::envelope::Envelope;
 use crate::origin::Origin;
 
 /// The maximum number of differing tables that a message lists.
-const NAMED_MAX: usize = 8;
+const LISTED_TABLES_MAX: usize = 8;
 
 /// Describes stored results that were produced by a different build.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,44 +20,44 @@ pub struct OtherBuild {
     pub origin: Origin,
     /// The scenario tables whose values have changed since. `None` if the envelope does not record
     /// enough to tell.
-    pub differs: Option<Vec<String>>,
+    pub changed_tables: Option<Vec<String>>,
 }
 
 impl OtherBuild {
     /// Compares the stored envelope with that of this build. Returns `None` if the builds are the
     /// same.
-    pub(super) fn of(there: &Envelope, here: &Envelope) -> Option<OtherBuild> {
-        if there.same_build(here) {
+    pub(super) fn of(stored: &Envelope, local: &Envelope) -> Option<OtherBuild> {
+        if stored.same_build(local) {
             return None;
         }
-        let differs = match (&there.tables, &here.tables) {
-            _ if there.contents == here.contents => Some(Vec::new()),
+        let changed = match (&stored.tables, &local.tables) {
+            _ if stored.contents == local.contents => Some(Vec::new()),
             (Some(old), Some(new)) => {
                 let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
                 Some(keys.into_iter().filter(|k| old.get(*k) != new.get(*k)).cloned().collect())
             }
             _ => None,
         };
-        Some(OtherBuild { origin: there.origin(), differs })
+        Some(OtherBuild { origin: stored.origin(), changed_tables: changed })
     }
 
     /// Returns the message that tells the user about the different build.
     pub(super) fn note(&self, dir: &Path, scenario: &str) -> String {
         let dir = dir.display();
         let version = &self.origin.version;
-        let differs = match self.differs.as_deref() {
+        let changed = match self.changed_tables.as_deref() {
             Some([]) => String::new(),
             Some(keys) => {
-                let more = if keys.len() > NAMED_MAX { ", ..." } else { "" };
-                let named = &keys[..keys.len().min(NAMED_MAX)];
-                format!(", which has different values in {}{more}", named.join(", "))
+                let more = if keys.len() > LISTED_TABLES_MAX { ", ..." } else { "" };
+                let listed = &keys[..keys.len().min(LISTED_TABLES_MAX)];
+                format!(", which has different values in {}{more}", listed.join(", "))
             }
             None => ", which may have different values".to_string(),
         };
         format!(
             "{dir}: these results are from another build of this program (version {version}) or \
              of the programs under test; summarising them with the current scenario \
-             {scenario}{differs}\n"
+             {scenario}{changed}\n"
         )
     }
 }
@@ -74,20 +74,20 @@ mod tests {
             tables: Some([("ci".into(), ci.into()), ("shows".into(), "1".into())].into()),
             ..Envelope::default()
         };
-        let here = envelope("1", "1", "9");
-        let of = |there: Envelope| {
-            let other = OtherBuild::of(&there, &here).unwrap();
-            (other.note(Path::new("old"), "swarm"), other.differs)
+        let local = envelope("1", "1", "9");
+        let compare = |stored: Envelope| {
+            let other = OtherBuild::of(&stored, &local).unwrap();
+            (other.note(Path::new("old"), "swarm"), other.changed_tables)
         };
-        assert_eq!(OtherBuild::of(&here, &here), None);
-        let (text, differs) = of(envelope("2", "1", "9"));
+        assert_eq!(OtherBuild::of(&local, &local), None);
+        let (text, changed) = compare(envelope("2", "1", "9"));
         assert!(text.ends_with("with the current scenario swarm\n"), "{text}");
-        assert_eq!(differs, Some(Vec::new()));
-        let (text, differs) = of(envelope("2", "2", "8"));
+        assert_eq!(changed, Some(Vec::new()));
+        let (text, changed) = compare(envelope("2", "2", "8"));
         assert!(text.ends_with("which has different values in ci\n"), "{text}");
-        assert_eq!(differs, Some(vec!["ci".to_string()]));
-        let (text, differs) = of(Envelope { tables: None, ..envelope("2", "2", "8") });
+        assert_eq!(changed, Some(vec!["ci".to_string()]));
+        let (text, changed) = compare(Envelope { tables: None, ..envelope("2", "2", "8") });
         assert!(text.ends_with("which may have different values\n"), "{text}");
-        assert_eq!(differs, None);
+        assert_eq!(changed, None);
     }
 }

@@ -11,8 +11,8 @@ use super::other_build::OtherBuild;
 use super::spec::{LoadedSpec, RunSpec};
 use super::tally::Tally;
 use crate::error::worst;
-use crate::kept::{self, Replayed};
 use crate::origin::Origin;
+use crate::saved_plans::{self, Replayed};
 use crate::seeds::{Seeds, Shard};
 use crate::session::Session;
 
@@ -31,7 +31,7 @@ pub struct SweepResult {
     /// The totals over the finished seeds.
     pub tally: Arc<Tally>,
     /// The results of replaying the scenario's saved plans before the sweep.
-    pub kept: Vec<Replayed>,
+    pub replayed_plans: Vec<Replayed>,
     /// The seeds, shards and directories that are missing from merged results.
     pub gaps: Vec<Gap>,
     /// The build that ran the seeds; `None` for output that must not depend on it.
@@ -88,7 +88,7 @@ impl SweepResult {
             program: session.registry.program(),
             seeds,
             tally: Arc::new(tally),
-            kept: Vec::new(),
+            replayed_plans: Vec::new(),
             gaps: Vec::new(),
             origin: None,
             other_build: None,
@@ -101,18 +101,23 @@ impl SweepResult {
 
     /// The exit code of the sweep; 0 if it passed.
     pub fn exit_code(&self) -> i32 {
-        let found = || worst([self.tally.exit_code(&self.scenario), self.code_beside_tally()]);
-        self.aborted.unwrap_or_else(found)
+        let from_results =
+            || worst([self.tally.exit_code(&self.scenario), self.exit_code_of_plans_and_gaps()]);
+        self.aborted.unwrap_or_else(from_results)
     }
 
     /// The exit code that the sweep would have if no seed had failed.
     pub fn exit_code_without_seeds(&self) -> i32 {
         let aborted = self.aborted.unwrap_or(exit::OK);
-        worst([self.tally.whole_code(&self.scenario), self.code_beside_tally(), aborted])
+        worst([
+            self.tally.aggregate_exit_code(&self.scenario),
+            self.exit_code_of_plans_and_gaps(),
+            aborted,
+        ])
     }
 
-    fn code_beside_tally(&self) -> i32 {
+    fn exit_code_of_plans_and_gaps(&self) -> i32 {
         let incomplete = if self.gaps.is_empty() { exit::OK } else { exit::VACUOUS };
-        worst([kept::code(&self.kept), incomplete])
+        worst([saved_plans::exit_code(&self.replayed_plans), incomplete])
     }
 }

@@ -15,17 +15,17 @@ use seed::outcome::{Class, Verdict, Violation};
 use crate::result::{Rerun, SeedResult};
 
 /// One in this many non-failing seeds is run a second time.
-const ONE_OF: u128 = 20;
+const RERUN_ONE_IN: u128 = 20;
 
 /// Returns whether the seed must be run a second time.
-pub fn wanted(run: &SeedResult) -> bool {
-    run.ran() && (run.verdict == Verdict::Fail || chosen(run.seed))
+pub fn is_needed(run: &SeedResult) -> bool {
+    run.ran() && (run.verdict == Verdict::Fail || is_sampled(run.seed))
 }
 
-fn chosen(seed: u64) -> bool {
+fn is_sampled(seed: u64) -> bool {
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(format!("again {seed}").as_bytes()));
-    u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(ONE_OF))
+    u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(RERUN_ONE_IN))
 }
 
 /// Combines the two runs of a seed into one result, which is flaky if they differ.
@@ -33,7 +33,7 @@ pub fn compare(first: SeedResult, second: &SeedResult) -> SeedResult {
     if first == *second {
         return SeedResult { again: Some(Rerun::Same), ..first };
     }
-    let text = difference(&first, second);
+    let text = describe_difference(&first, second);
     let mut run = first;
     run.violations
         .insert(0, Violation { check: "again".to_string(), at_ns: 0, hosts: Vec::new(), text });
@@ -44,7 +44,7 @@ pub fn compare(first: SeedResult, second: &SeedResult) -> SeedResult {
 }
 
 /// Describes how two runs differ, in one sentence.
-fn difference(a: &SeedResult, b: &SeedResult) -> String {
+fn describe_difference(a: &SeedResult, b: &SeedResult) -> String {
     let describe = |run: &SeedResult| {
         let class = run.class.map_or(String::new(), |class| format!(" {}", class.word()));
         let digest = match run.violations.first() {
@@ -74,11 +74,12 @@ mod tests {
 
     #[test]
     fn every_failure_and_one_in_twenty_passes_is_rerun() {
-        let passing = (0..20_000).filter(|seed| wanted(&run(*seed, Verdict::Pass, "ab"))).count();
+        let passing =
+            (0..20_000).filter(|seed| is_needed(&run(*seed, Verdict::Pass, "ab"))).count();
         assert!((900..1_100).contains(&passing), "{passing} of 20000");
-        assert!((0..100).all(|seed| wanted(&run(seed, Verdict::Fail, "ab"))));
+        assert!((0..100).all(|seed| is_needed(&run(seed, Verdict::Fail, "ab"))));
         assert!(
-            (0..100).all(|seed| !wanted(&run(seed, Verdict::Fail, ""))),
+            (0..100).all(|seed| !is_needed(&run(seed, Verdict::Fail, ""))),
             "a seed that killed its worker is not rerun"
         );
     }

@@ -12,7 +12,7 @@ use seed::scenario::Scenario;
 
 use super::commands::has_programs;
 use super::config::{Directory, Resume, SweepConfig};
-use super::directory::{self, Opened};
+use super::directory::{self, OpenedDirectory};
 use super::envelope::Envelope;
 use super::other_build::OtherBuild;
 use super::outcome::SweepResult;
@@ -21,10 +21,10 @@ use super::spec::LoadedSpec;
 use super::state::{Event, State};
 use crate::error::Error;
 use crate::hash::short_hash;
-use crate::kept;
 use crate::origin::Origin;
 use crate::parallel::{Stop, locked};
-use crate::result_store::{Foreign, Lines};
+use crate::result_store::{Lines, OnMismatch};
+use crate::saved_plans;
 use crate::seeds::Seeds;
 use crate::session::Session;
 
@@ -76,14 +76,14 @@ impl<'a> Sweep<'a> {
         let scenario = &loaded.scenario;
         let dir = self.directory();
         let foreign = match (config.resume, &config.directory) {
-            (Resume::Auto, Directory::Default) => Foreign::Replace,
-            (Resume::Auto | Resume::IfPresent, _) => Foreign::Refuse,
-            (Resume::Required, _) => Foreign::Demand,
+            (Resume::Auto, Directory::Default) => OnMismatch::Replace,
+            (Resume::Auto | Resume::IfPresent, _) => OnMismatch::Refuse,
+            (Resume::Required, _) => OnMismatch::RequireExisting,
         };
         let envelope = Envelope::new(loaded, seeds)?;
-        let Opened { mut ledger, mut lines, damaged, other } =
+        let OpenedDirectory { mut results_file, mut lines, damaged, foreign_envelope: other } =
             directory::open(&dir, &envelope, foreign)?;
-        let path = ledger.path.clone();
+        let path = results_file.path.clone();
         if damaged > 0 {
             let corrupt = host::human::counted(damaged, "corrupt lines");
             session.note(&format!(
@@ -92,8 +92,8 @@ impl<'a> Sweep<'a> {
             ));
         }
         lines.retain(|seed, _| seeds.contains(*seed));
-        if lines.len() as u64 == seeds.count() && foreign == Foreign::Replace {
-            ledger.clear()?;
+        if lines.len() as u64 == seeds.count() && foreign == OnMismatch::Replace {
+            results_file.clear()?;
             lines.clear();
         }
         let other_build = other.and_then(|stored| OtherBuild::of(&stored, &envelope));
@@ -103,28 +103,28 @@ impl<'a> Sweep<'a> {
         }
         self.note_resumed(&path, &lines);
 
-        let asked = &loaded.spec.scenario;
-        let mut tally = config.policy.tally(seeds.shard.of, session.is_cure(asked, scenario));
+        let name_or_path = &loaded.spec.scenario;
+        let mut tally = config.policy.tally(seeds.shard.of, session.is_fix(name_or_path, scenario));
         tally.partial = seeds.listed.is_some();
         // Replaying saved plans with this build proves nothing about the results of a different
         // build.
-        let (kept, origin) = match &other_build {
+        let (replayed_plans, origin) = match &other_build {
             Some(other) => (Vec::new(), other.origin.clone()),
             None => (
-                kept::replay(session, asked, scenario, config.renew_plans)?,
-                Origin::here(scenario),
+                saved_plans::replay(session, name_or_path, scenario, config.renew_plans)?,
+                Origin::current(scenario),
             ),
         };
         let result = SweepResult {
-            kept,
+            replayed_plans,
             origin: Some(origin),
             other_build,
             results: path,
             ..SweepResult::new(session, loaded, seeds.clone(), tally)
         };
-        let recorded = config.list.as_ref().and_then(|list| list.origin(&scenario.name));
+        let recorded_origin = config.list.as_ref().and_then(|list| list.origin(&scenario.name));
         let stored = lines.keys().copied().collect();
-        let state = State::new(result, recorded, ledger, lines);
+        let state = State::new(result, recorded_origin, results_file, lines);
         Ok(OpenSweep { sweep: self, stored, state: Arc::new(Mutex::new(state)) })
     }
 
@@ -139,16 +139,16 @@ impl<'a> Sweep<'a> {
             Directory::Below(dir) => dir.join(name),
             Directory::Default => {
                 let Seeds { range, shard, listed } = &self.seeds;
-                let mut leaf = format!("{name}-{}-{}", range.start, range.end);
+                let mut dir_name = format!("{name}-{}-{}", range.start, range.end);
                 if shard.of > 1 {
-                    leaf.push_str(&format!("-{}of{}", shard.number, shard.of));
+                    dir_name.push_str(&format!("-{}of{}", shard.number, shard.of));
                 }
-                let mut options = self.loaded.spec.typed();
+                let mut options = self.loaded.spec.shell_arguments();
                 options.extend(listed.iter().map(|listed| format!("{listed:?}")));
                 if !options.is_empty() {
-                    leaf.push_str(&format!("-{}", short_hash(options.as_bytes())));
+                    dir_name.push_str(&format!("-{}", short_hash(options.as_bytes())));
                 }
-                self.session.state("sweeps").join(leaf)
+                self.session.state_dir("sweeps").join(dir_name)
             }
         }
     }
@@ -178,19 +178,19 @@ impl<'a> Sweep<'a> {
         let mut all = std::iter::successors(self.seeds.next(0), |seed| self.seeds.next(seed + 1));
         let Some(first) = all.find(|seed| !lines.contains_key(seed)) else { return Ok(()) };
         let program = self.session.registry.program();
-        let asked = quoted(&self.loaded.spec.scenario);
-        let place = dir.display().to_string();
+        let name_or_path = quoted(&self.loaded.spec.scenario);
+        let dir_text = dir.display().to_string();
         let [from, merged, rest] =
-            ["", "-merged", "-rest"].map(|end| quoted(&(place.clone() + end)));
-        let mut typed = self.loaded.spec.typed();
+            ["", "-merged", "-rest"].map(|end| quoted(&(dir_text.clone() + end)));
+        let mut arguments = self.loaded.spec.shell_arguments();
         if shard.of > 1 {
-            typed.push_str(&format!(" --shard {shard}"));
+            arguments.push_str(&format!(" --shard {shard}"));
         }
         Err(Error::data(format!(
-            "{place}: contains {} of {} seeds from another build of this program, which cannot \
+            "{dir_text}: contains {} of {} seeds from another build of this program, which cannot \
              be mixed with new results\n  to summarise them:           {program} merge {from} \
-             --out {merged}\n  to run the remaining seeds:  {program} sweep {asked} --seeds \
-             {first}..{}{typed} --out {rest}",
+             --out {merged}\n  to run the remaining seeds:  {program} sweep {name_or_path} --seeds \
+             {first}..{}{arguments} --out {rest}",
             lines.len(),
             self.seeds.count(),
             range.end

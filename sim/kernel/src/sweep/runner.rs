@@ -22,7 +22,9 @@ use crate::parallel::{Stop, locked};
 use crate::result::SeedResult;
 use crate::seeds::Seeds;
 use crate::session::Session;
-use crate::worker::{Fleet, Heard, Launch, News, Process, Tasks};
+use crate::worker::{
+    LaunchConfig, SeedResponse, TaskSource, WorkerMessage, WorkerPool, WorkerProcess,
+};
 
 /// The default wall time limits of a seed, without and with external programs. The second is long
 /// because a real cluster can take minutes per seed on a slow machine, and the tracer itself
@@ -71,7 +73,7 @@ impl Default for Workers {
 /// deterministic.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
-pub struct Spent {
+pub struct PeakUsage {
     /// The wall time of the longest run.
     pub wall: Duration,
     /// The peak resident memory of a worker process, in bytes.
@@ -84,7 +86,7 @@ pub struct Runner<'a> {
     loaded: &'a LoadedSpec,
     schedule: Mutex<Schedule<Box<SeedResult>>>,
     deadline: Option<Instant>,
-    spent: Mutex<Spent>,
+    peak_usage: Mutex<PeakUsage>,
 }
 
 impl<'a> Runner<'a> {
@@ -98,7 +100,7 @@ impl<'a> Runner<'a> {
         deadline: Option<Instant>,
     ) -> Runner<'a> {
         let schedule = Mutex::new(Schedule::new(seeds, done));
-        Runner { session, loaded, schedule, deadline, spent: Mutex::default() }
+        Runner { session, loaded, schedule, deadline, peak_usage: Mutex::default() }
     }
 
     /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all workers.
@@ -107,16 +109,16 @@ impl<'a> Runner<'a> {
         workers: &Workers,
         stop: Stop<'_>,
         finished: &mut dyn FnMut(SeedResult) -> Result<(), Error>,
-    ) -> Result<Spent, Error> {
+    ) -> Result<PeakUsage, Error> {
         let failed = AtomicBool::new(false);
         let stop = &|| stop() || failed.load(Ordering::SeqCst);
         let mut first_error = None;
-        let mut receive = |news| {
+        let mut receive = |message| {
             let _guard = SetOnPanic(&failed);
-            let error = match news {
-                News::Result(result) => finished(result).err(),
-                News::Trouble(error) => Some(error),
-                News::Note(note) => return self.session.note(&note),
+            let error = match message {
+                WorkerMessage::Result(result) => finished(result).err(),
+                WorkerMessage::Fatal(error) => Some(error),
+                WorkerMessage::Note(note) => return self.session.note(&note),
             };
             if let Some(error) = error {
                 first_error.get_or_insert(error);
@@ -126,22 +128,22 @@ impl<'a> Runner<'a> {
         match workers.isolation {
             Isolation::Threads => self.run_on_threads(workers.jobs, stop, &mut receive),
             Isolation::Processes => {
-                Fleet { launch: self.launch(workers), jobs: workers.jobs, stop }
+                WorkerPool { launch: self.launch_config(workers), jobs: workers.jobs, stop }
                     .run(self, &mut receive);
             }
         }
-        first_error.map_or(Ok(*locked(&self.spent)), Err)
+        first_error.map_or(Ok(*locked(&self.peak_usage)), Err)
     }
 
-    fn launch(&self, workers: &Workers) -> Launch {
-        let usual =
+    fn launch_config(&self, workers: &Workers) -> LaunchConfig {
+        let default_timeout =
             if has_programs(&self.loaded.scenario) { PROGRAM_TIMEOUT } else { SEED_TIMEOUT };
         let arguments = worker::arguments(&self.loaded.spec, workers.memory);
-        Launch::new(
+        LaunchConfig::new(
             self.session,
             arguments,
-            self.loaded.contents(),
-            workers.seed_timeout.unwrap_or(usual),
+            self.loaded.inputs_hash(),
+            workers.seed_timeout.unwrap_or(default_timeout),
         )
     }
 
@@ -149,34 +151,34 @@ impl<'a> Runner<'a> {
         &self,
         jobs: usize,
         stop: Stop<'_>,
-        receive: &mut dyn FnMut(News<SeedResult>),
+        receive: &mut dyn FnMut(WorkerMessage<SeedResult>),
     ) {
-        let (news, received) = channel();
+        let (messages, received) = channel();
         std::thread::scope(|scope| {
             for number in 0..jobs.max(1) as u64 {
-                let news = news.clone();
+                let messages = messages.clone();
                 scope.spawn(move || {
                     while !stop()
                         && let Some(task) = self.next_task(Some(number))
                     {
-                        let Request { seed, again } = request(&task);
+                        let Request { seed, is_rerun: again } = request(&task);
                         self.finish(
                             &task,
                             self.loaded.run(self.session, seed, again),
                             number,
-                            &news,
+                            &messages,
                         );
                     }
                 });
             }
-            drop(news);
+            drop(messages);
             received.into_iter().for_each(receive);
         });
     }
 
     fn next_task(&self, worker: Option<u64>) -> Option<SeedTask> {
-        let late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        locked(&self.schedule).next(worker, late)
+        let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        locked(&self.schedule).next(worker, is_past_deadline)
     }
 
     /// Reports a task's result, or schedules a second run if the seed needs one.
@@ -185,16 +187,16 @@ impl<'a> Runner<'a> {
         task: &SeedTask,
         run: SeedResult,
         worker: u64,
-        news: &Sender<News<SeedResult>>,
+        messages: &Sender<WorkerMessage<SeedResult>>,
     ) {
         let result = match task {
-            Task::First(seed) if rerun::wanted(&run) => {
-                return locked(&self.schedule).owe(*seed, Box::new(run), worker);
+            Task::First(seed) if rerun::is_needed(&run) => {
+                return locked(&self.schedule).schedule_rerun(*seed, Box::new(run), worker);
             }
             Task::First(_) => run,
-            Task::Again(owed) => rerun::compare(SeedResult::clone(&owed.first), &run),
+            Task::Rerun(pending) => rerun::compare(SeedResult::clone(&pending.first), &run),
         };
-        let _ = news.send(News::Result(result));
+        let _ = messages.send(WorkerMessage::Result(result));
     }
 }
 
@@ -212,20 +214,20 @@ type SeedTask = Task<Box<SeedResult>>;
 
 fn request(task: &SeedTask) -> Request {
     match task {
-        Task::First(seed) => Request { seed: *seed, again: false },
-        Task::Again(owed) => Request { seed: owed.seed, again: true },
+        Task::First(seed) => Request { seed: *seed, is_rerun: false },
+        Task::Rerun(pending) => Request { seed: pending.seed, is_rerun: true },
     }
 }
 
-impl Tasks for Runner<'_> {
+impl TaskSource for Runner<'_> {
     type Task = SeedTask;
     type Result = SeedResult;
-    const SERVED_MAX: u32 = CHUNK;
+    const SEEDS_PER_WORKER_MAX: u32 = CHUNK;
 
-    fn next(&self, worker: &mut Option<Process>) -> Option<SeedTask> {
-        let number = worker.as_ref().map(|w| w.number);
+    fn next(&self, worker: &mut Option<WorkerProcess>) -> Option<SeedTask> {
+        let number = worker.as_ref().map(|w| w.id);
         let task = self.next_task(number)?;
-        if matches!(&task, Task::Again(owed) if number == Some(owed.by)) {
+        if matches!(&task, Task::Rerun(pending) if number == Some(pending.first_worker)) {
             *worker = None;
         }
         Some(task)
@@ -244,18 +246,18 @@ impl Tasks for Runner<'_> {
         format!("seed {seed}")
     }
 
-    fn hear(
+    fn handle_response(
         &self,
         task: &SeedTask,
-        Heard { seed, worker, wall, answer }: Heard<'_>,
-        news: &Sender<News<SeedResult>>,
+        SeedResponse { seed, worker, wall, response }: SeedResponse<'_>,
+        messages: &Sender<WorkerMessage<SeedResult>>,
     ) -> Result<(), Error> {
-        let run = match answer {
+        let run = match response {
             Ok(text) => {
-                let mut spent = locked(&self.spent);
-                spent.wall = spent.wall.max(wall);
-                spent.memory = spent.memory.max(worker.memory_max());
-                drop(spent);
+                let mut usage = locked(&self.peak_usage);
+                usage.wall = usage.wall.max(wall);
+                usage.memory = usage.memory.max(worker.peak_memory());
+                drop(usage);
                 let unreadable = |why| {
                     Error::data(format!("seed {seed}: invalid response from the worker: {why}"))
                 };
@@ -269,7 +271,7 @@ impl Tasks for Runner<'_> {
                 &why,
             ),
         };
-        self.finish(task, run, worker.number, news);
+        self.finish(task, run, worker.id, messages);
         Ok(())
     }
 }

@@ -17,13 +17,13 @@ pub const CHUNK: u32 = 50;
 
 /// A seed that is waiting for its second run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Owed<R> {
+pub struct PendingRerun<R> {
     /// The seed.
     pub seed: u64,
     /// The result of the first run.
     pub first: R,
     /// The id of the worker that did the first run.
-    pub by: u64,
+    pub first_worker: u64,
     /// The second run is due once this many first runs have started in total.
     due: u64,
 }
@@ -34,55 +34,57 @@ pub enum Task<R> {
     /// The first run of a seed.
     First(u64),
     /// The second run of a seed.
-    Again(Owed<R>),
+    Rerun(PendingRerun<R>),
 }
 
 /// The remaining work of a sweep. `R` is the result of a run.
 pub struct Schedule<R> {
     seeds: Seeds,
     done: BTreeSet<u64>,
-    from: Option<u64>,
-    begun: u64,
-    owed: VecDeque<Owed<R>>,
+    next_seed: Option<u64>,
+    started: u64,
+    pending_reruns: VecDeque<PendingRerun<R>>,
 }
 
 impl<R> Schedule<R> {
     /// Creates a schedule for all `seeds` that are not in `done`.
     pub fn new(seeds: Seeds, done: BTreeSet<u64>) -> Schedule<R> {
-        let from = Some(seeds.range.start);
-        Schedule { seeds, done, from, begun: 0, owed: VecDeque::new() }
+        let next_seed = Some(seeds.range.start);
+        Schedule { seeds, done, next_seed, started: 0, pending_reruns: VecDeque::new() }
     }
 
     /// Returns the next task for `worker`, which is `None` if it has not been started yet. Returns
     /// `None` if no work is left.
-    pub fn next(&mut self, worker: Option<u64>, late: bool) -> Option<Task<R>> {
-        let fresh = if late { None } else { self.fresh() };
-        let due = |o: &Owed<R>| fresh.is_none() || o.due <= self.begun;
-        let others = self.owed.iter().position(|o| due(o) && Some(o.by) != worker);
-        let place = others.or((fresh.is_none() && !self.owed.is_empty()).then_some(0));
-        if let Some(owed) = place.and_then(|place| self.owed.remove(place)) {
-            return Some(Task::Again(owed));
+    pub fn next(&mut self, worker: Option<u64>, is_past_deadline: bool) -> Option<Task<R>> {
+        let new_seed = if is_past_deadline { None } else { self.peek_new_seed() };
+        let is_due = |o: &PendingRerun<R>| new_seed.is_none() || o.due <= self.started;
+        let from_other_worker =
+            self.pending_reruns.iter().position(|o| is_due(o) && Some(o.first_worker) != worker);
+        let index = from_other_worker
+            .or((new_seed.is_none() && !self.pending_reruns.is_empty()).then_some(0));
+        if let Some(pending) = index.and_then(|index| self.pending_reruns.remove(index)) {
+            return Some(Task::Rerun(pending));
         }
-        let seed = fresh?;
-        self.begun += 1;
-        self.from = seed.checked_add(1);
+        let seed = new_seed?;
+        self.started += 1;
+        self.next_seed = seed.checked_add(1);
         Some(Task::First(seed))
     }
 
     /// Schedules a second run of `seed`, whose first run was done by `first_worker`.
-    pub fn owe(&mut self, seed: u64, first: R, by: u64) {
-        let due = self.begun + u64::from(CHUNK);
-        self.owed.push_back(Owed { seed, first, by, due });
+    pub fn schedule_rerun(&mut self, seed: u64, first: R, first_worker: u64) {
+        let due = self.started + u64::from(CHUNK);
+        self.pending_reruns.push_back(PendingRerun { seed, first, first_worker, due });
     }
 
-    fn fresh(&mut self) -> Option<u64> {
+    fn peek_new_seed(&mut self) -> Option<u64> {
         loop {
-            let seed = self.seeds.next(self.from?)?;
-            self.from = Some(seed);
+            let seed = self.seeds.next(self.next_seed?)?;
+            self.next_seed = Some(seed);
             if !self.done.remove(&seed) {
                 return Some(seed);
             }
-            self.from = seed.checked_add(1);
+            self.next_seed = seed.checked_add(1);
         }
     }
 }
@@ -97,21 +99,23 @@ mod tests {
     fn second_run_waits_for_other_seeds_and_another_worker() {
         let mut schedule = Schedule::new((0..1_000).into(), BTreeSet::new());
         assert_eq!(schedule.next(Some(1), false), Some(Task::First(0)));
-        schedule.owe(0, 0, 1);
+        schedule.schedule_rerun(0, 0, 1);
         for seed in 1..=u64::from(CHUNK) {
             assert_eq!(schedule.next(Some(1), false), Some(Task::First(seed)));
         }
         // The second run is now due, but not for the worker that did the first.
         assert!(matches!(schedule.next(Some(1), false), Some(Task::First(_))));
-        assert!(matches!(schedule.next(Some(2), false), Some(Task::Again(o)) if o.seed == 0));
+        assert!(matches!(schedule.next(Some(2), false), Some(Task::Rerun(o)) if o.seed == 0));
     }
 
     #[test]
     fn only_second_runs_start_after_the_deadline() {
         let mut schedule = Schedule::new((0..9).into(), BTreeSet::from([0]));
         assert_eq!(schedule.next(None, false), Some(Task::First(1)));
-        schedule.owe(1, 1, 4);
-        assert!(matches!(schedule.next(Some(4), true), Some(Task::Again(o)) if o.by == 4));
+        schedule.schedule_rerun(1, 1, 4);
+        assert!(
+            matches!(schedule.next(Some(4), true), Some(Task::Rerun(o)) if o.first_worker == 4)
+        );
         assert_eq!(schedule.next(Some(4), true), None);
         assert_eq!(schedule.next(Some(4), false), Some(Task::First(2)));
     }
@@ -133,10 +137,10 @@ mod tests {
                     Some(Task::First(seed)) => {
                         first.push(seed);
                         if seed % 3 == 0 {
-                            schedule.owe(seed, seed, *worker);
+                            schedule.schedule_rerun(seed, seed, *worker);
                         }
                     }
-                    Some(Task::Again(owed)) => again.push(owed.seed),
+                    Some(Task::Rerun(owed)) => again.push(owed.seed),
                     None => break,
                 }
             }

@@ -17,7 +17,7 @@ use crate::changes::{Changes, split_setting};
 use crate::error::Error;
 use crate::hash::inputs_hash;
 use crate::result::{BranchResult, BranchTotals, SeedResult, Sometimes};
-use crate::session::{Session, known};
+use crate::session::{Session, require_known};
 
 /// A scenario, and how each of its seeds is run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,7 +54,7 @@ impl RunSpec {
     }
 
     /// Returns the shell-quoted arguments, each preceded by a space.
-    pub(crate) fn typed(&self) -> String {
+    pub(crate) fn shell_arguments(&self) -> String {
         self.arguments().iter().map(|argument| format!(" {}", quoted(argument))).collect()
     }
 
@@ -101,15 +101,20 @@ impl LoadedSpec {
             let is_sometimes = |word: &str| {
                 session.registry.check(word).is_some_and(|known| known.claim == Property::Sometimes)
             };
-            let words = scenario.checks.iter().map(|c| c.word.as_str()).filter(|w| is_sometimes(w));
-            known(check, words, &format!("{} has no `sometimes` check", scenario.name))?;
+            let sometimes_checks =
+                scenario.checks.iter().map(|c| c.word.as_str()).filter(|w| is_sometimes(w));
+            require_known(
+                check,
+                sometimes_checks,
+                &format!("{} has no `sometimes` check", scenario.name),
+            )?;
         }
         let options = Options { explore: spec.branch_at.clone(), ..options };
         Ok(LoadedSpec { spec, scenario, options })
     }
 
     /// Returns a hash of all inputs: the scenario's values, the plan and the options.
-    pub fn contents(&self) -> String {
+    pub fn inputs_hash(&self) -> String {
         inputs_hash(&self.scenario, &self.options)
     }
 
@@ -143,12 +148,12 @@ impl LoadedSpec {
 /// Records the branches in a seed's result. The first branch that failed determines the seed's
 /// verdict.
 fn add_branches(result: &mut SeedResult, branches: &[(Branch, Examined)]) {
-    let one = |(branch, run): &(Branch, Examined)| BranchResult {
+    let to_result = |(branch, run): &(Branch, Examined)| BranchResult {
         branch: branch.to_string(),
         verdict: run.outcome.verdict,
         digest: run.outcome.digest.clone(),
     };
-    result.branches = Some(branches.iter().map(one).collect());
+    result.branches = Some(branches.iter().map(to_result).collect());
     result.branched = (!branches.is_empty()).then(|| totals(branches));
     let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
     let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) else {
@@ -169,8 +174,8 @@ fn totals(branches: &[(Branch, Examined)]) -> BranchTotals {
     let mut sometimes: BTreeMap<&str, u64> = BTreeMap::new();
     for (_, run) in branches {
         for fault in &run.outcome.faults {
-            let none = || FaultTally { kind: fault.kind.clone(), drawn: 0, fired: 0, effects: 0 };
-            let sum = faults.entry(&fault.kind).or_insert_with(none);
+            let zero = || FaultTally { kind: fault.kind.clone(), drawn: 0, fired: 0, effects: 0 };
+            let sum = faults.entry(&fault.kind).or_insert_with(zero);
             sum.drawn += fault.drawn;
             sum.fired += fault.fired;
             sum.effects += fault.effects;

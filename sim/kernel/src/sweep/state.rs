@@ -41,8 +41,8 @@ pub struct State {
     /// The result so far. Its tally covers the seeds below `next`.
     result: SweepResult,
     /// The build and scenario version with which the seeds of a seed list originally failed.
-    recorded: Option<Origin>,
-    ledger: ResultFile,
+    recorded_origin: Option<Origin>,
+    results_file: ResultFile,
     /// Finished seeds that are waiting for an earlier seed. They are kept as JSON lines, which take
     /// much less memory than parsed results.
     waiting: Lines,
@@ -62,15 +62,15 @@ pub struct State {
 impl State {
     pub fn new(
         result: SweepResult,
-        recorded: Option<Origin>,
-        ledger: ResultFile,
+        recorded_origin: Option<Origin>,
+        results_file: ResultFile,
         stored: Lines,
     ) -> State {
         State {
             next: result.seeds.range.start,
             result,
-            recorded,
-            ledger,
+            recorded_origin,
+            results_file,
             waiting: stored,
             finished: 0,
             started: Instant::now(),
@@ -104,7 +104,7 @@ impl State {
             self.waiting.insert(result.seed, line);
             return Ok(());
         }
-        self.ledger.append(&line)?;
+        self.results_file.append(&line)?;
         self.waiting.insert(result.seed, line);
         while let Some(next) =
             self.result.seeds.next(self.next).filter(|s| self.waiting.contains_key(s))
@@ -140,7 +140,7 @@ impl State {
         let tally = Arc::make_mut(&mut self.result.tally);
         tally.cut_short = !self.is_misconfigured && tally.seeds < self.result.seeds.count();
         tally.partial |= self.is_misconfigured;
-        self.ledger.tidy()?;
+        self.results_file.compact()?;
         self.is_complete = true;
         Ok(())
     }
@@ -159,7 +159,7 @@ impl State {
         }
         let passed = self.result.tally.passed();
         let origins =
-            self.recorded.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
+            self.recorded_origin.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
         let warning = origins.map(|(recorded, here)| {
             recorded.not_reproduced(&format!("the failure of {passed} of the listed seeds"), here)
         });

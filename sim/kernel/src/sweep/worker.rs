@@ -21,21 +21,21 @@ pub struct Request {
     /// The seed.
     pub seed: u64,
     /// Whether this is a second run, in a perturbed environment.
-    pub again: bool,
+    pub is_rerun: bool,
 }
 
 impl Request {
     /// Encodes the request as a line for the worker's stdin.
     pub fn line(self) -> String {
-        format!("{}{}\n", self.seed, if self.again { " again" } else { "" })
+        format!("{}{}\n", self.seed, if self.is_rerun { " again" } else { "" })
     }
 
     fn parse(line: &str) -> Option<Request> {
-        let (seed, again) = match line.strip_suffix(" again") {
+        let (seed, is_rerun) = match line.strip_suffix(" again") {
             Some(seed) => (seed, true),
             None => (line, false),
         };
-        Some(Request { seed: seed.parse().ok()?, again })
+        Some(Request { seed: seed.parse().ok()?, is_rerun })
     }
 }
 
@@ -47,12 +47,12 @@ pub fn arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
 
 /// Handles requests until stdin is closed.
 pub fn serve(session: &Session, scenario: &str, arguments: &[String]) -> Result<(), Error> {
-    let spec =
-        RunSpec::from_arguments(scenario, arguments).ok_or_else(|| child::unexpected(arguments))?;
+    let spec = RunSpec::from_arguments(scenario, arguments)
+        .ok_or_else(|| child::unexpected_arguments(arguments))?;
     let loaded = LoadedSpec::new(session, spec)?;
-    child::answer(&child::Ready::new(&loaded.contents()));
-    for Request { seed, again } in child::requests(Request::parse)? {
-        child::answer(&loaded.run(session, seed, again));
+    child::respond(&child::Ready::new(&loaded.inputs_hash()));
+    for Request { seed, is_rerun } in child::requests(Request::parse)? {
+        child::respond(&loaded.run(session, seed, is_rerun));
     }
     Ok(())
 }
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn requests_round_trip() {
-        for again in [false, true] {
-            let request = Request { seed: u64::MAX, again };
+        for is_rerun in [false, true] {
+            let request = Request { seed: u64::MAX, is_rerun };
             assert_eq!(Request::parse(request.line().trim_end()), Some(request));
         }
         assert_eq!(Request::parse("seven"), None);

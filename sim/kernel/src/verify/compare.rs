@@ -21,13 +21,13 @@ pub struct Difference {
 }
 
 /// The number of entries to record before the block that contains the first difference.
-const BEFORE: u64 = 512;
+const ENTRIES_BEFORE: u64 = 512;
 /// The number of entries to record after the block that contains the first difference.
-const AFTER: u64 = 1024;
+const ENTRIES_AFTER: u64 = 1024;
 
 /// The values by which two runs are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Print {
+pub struct RunFingerprint {
     /// The digest.
     pub digest: String,
     /// The digest after every 1,024th entry.
@@ -38,9 +38,9 @@ pub struct Print {
     pub effort: (u64, u64),
 }
 
-impl From<&Outcome> for Print {
-    fn from(outcome: &Outcome) -> Print {
-        Print {
+impl From<&Outcome> for RunFingerprint {
+    fn from(outcome: &Outcome) -> RunFingerprint {
+        RunFingerprint {
             digest: outcome.digest.clone(),
             checkpoints: outcome.checkpoints.clone(),
             events: outcome.events,
@@ -50,7 +50,7 @@ impl From<&Outcome> for Print {
 }
 
 /// Compares two runs. Returns `None` if they are identical.
-pub fn compare(a: &Print, b: &Print) -> Option<Difference> {
+pub fn compare(a: &RunFingerprint, b: &RunFingerprint) -> Option<Difference> {
     if a == b {
         return None;
     }
@@ -71,21 +71,21 @@ pub fn compare(a: &Print, b: &Print) -> Option<Difference> {
         a.events,
         b.events
     );
-    Some(Difference { text, window: from.saturating_sub(BEFORE)..to + AFTER })
+    Some(Difference { text, window: from.saturating_sub(ENTRIES_BEFORE)..to + ENTRIES_AFTER })
 }
 
 /// The point at which two runs diverge.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parting {
+pub struct DivergencePoint {
     /// The first differing entry of each run; `None` if that run had already ended.
     pub first: [Option<Entry>; 2],
     /// The hosts whose entries differ, ordered by the time of their first difference.
-    pub hosts: Vec<HostParting>,
+    pub hosts: Vec<HostDivergence>,
 }
 
 /// The point at which two runs diverge on one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostParting {
+pub struct HostDivergence {
     /// The host's name.
     pub host: String,
     /// The last entries that both runs have in common.
@@ -95,11 +95,11 @@ pub struct HostParting {
 }
 
 /// The number of entries shown per host before and after the divergence.
-const SHOWN: usize = 3;
+const CONTEXT_ENTRIES: usize = 3;
 
 /// Finds where two sequences of entries diverge. Both must start at the same entry number. Returns
 /// `None` if they are identical.
-pub fn part(a: &[Entry], b: &[Entry]) -> Option<Parting> {
+pub fn find_divergence(a: &[Entry], b: &[Entry]) -> Option<DivergencePoint> {
     let same = a.iter().zip(b).take_while(|(x, y)| x.state == y.state).count();
     if same == a.len() && same == b.len() {
         return None;
@@ -111,24 +111,27 @@ pub fn part(a: &[Entry], b: &[Entry]) -> Option<Parting> {
             by_host.entry(&entry.host).or_default()[side].push(entry);
         }
     }
-    let mut hosts: Vec<HostParting> = by_host
+    let mut hosts: Vec<HostDivergence> = by_host
         .into_iter()
         .filter_map(|(host, [a, b])| {
-            let alike = |(x, y): &(&&Entry, &&Entry)| (x.at, &x.text) == (y.at, &y.text);
-            let same = a.iter().zip(&b).take_while(alike).count();
+            let is_same = |(x, y): &(&&Entry, &&Entry)| (x.at, &x.text) == (y.at, &y.text);
+            let same = a.iter().zip(&b).take_while(is_same).count();
             let rest = |side: &[&Entry]| -> Vec<Entry> {
-                side[same..].iter().take(SHOWN).map(|e| (*e).clone()).collect()
+                side[same..].iter().take(CONTEXT_ENTRIES).map(|e| (*e).clone()).collect()
             };
-            let common = a[same.saturating_sub(SHOWN)..same].iter().map(|e| (*e).clone()).collect();
+            let common = a[same.saturating_sub(CONTEXT_ENTRIES)..same]
+                .iter()
+                .map(|e| (*e).clone())
+                .collect();
             let apart = [rest(&a), rest(&b)];
             let differs = apart.iter().any(|side| !side.is_empty());
-            differs.then(|| HostParting { host: host.to_string(), common, apart })
+            differs.then(|| HostDivergence { host: host.to_string(), common, apart })
         })
         .collect();
     hosts.sort_by_key(|host| {
         host.apart.iter().flatten().map(|e| e.at).min().unwrap_or(seed::Time::MAX)
     });
-    Some(Parting { first, hosts })
+    Some(DivergencePoint { first, hosts })
 }
 
 #[cfg(test)]
@@ -141,7 +144,7 @@ mod tests {
         digest.keep(0..100);
         for (at, host, text) in list {
             digest.add(|b| b.extend_from_slice(format!("{at} {host} {text}").as_bytes()));
-            digest.tell(*at, host, (*text).to_string());
+            digest.record_text(*at, host, (*text).to_string());
         }
         digest.take_entries()
     }
@@ -150,11 +153,11 @@ mod tests {
     fn finds_the_first_difference_overall_and_per_host() {
         let a = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
         let b = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
-        assert_eq!(part(&a, &a), None);
-        let parting = part(&a, &b).unwrap();
-        assert_eq!(parting.first[0].as_ref().unwrap().text, "c");
-        assert_eq!(parting.first[1].as_ref().unwrap().text, "x");
-        let [host] = parting.hosts.as_slice() else { panic!("{:?}", parting.hosts) };
+        assert_eq!(find_divergence(&a, &a), None);
+        let divergence = find_divergence(&a, &b).unwrap();
+        assert_eq!(divergence.first[0].as_ref().unwrap().text, "c");
+        assert_eq!(divergence.first[1].as_ref().unwrap().text, "x");
+        let [host] = divergence.hosts.as_slice() else { panic!("{:?}", divergence.hosts) };
         assert_eq!((host.host.as_str(), host.common.len()), ("n1", 1));
         assert_eq!(host.apart[1][0].text, "x");
     }
@@ -162,9 +165,9 @@ mod tests {
     #[test]
     fn run_that_ends_early_diverges_at_its_end() {
         let long = entries(&[(1, "n1", "a"), (2, "n1", "b")]);
-        let parting = part(&long[..1], &long).unwrap();
-        assert_eq!(parting.first[0], None);
-        assert_eq!(parting.hosts[0].apart[0], []);
-        assert_eq!(parting.hosts[0].apart[1][0].text, "b");
+        let divergence = find_divergence(&long[..1], &long).unwrap();
+        assert_eq!(divergence.first[0], None);
+        assert_eq!(divergence.hosts[0].apart[0], []);
+        assert_eq!(divergence.hosts[0].apart[1][0].text, "b");
     }
 }

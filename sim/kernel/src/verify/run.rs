@@ -13,8 +13,8 @@ use seed::outcome::exit;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
-use super::compare::{Difference, Parting, Print, compare, part};
-use super::witness::Witness;
+use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
+use super::witness::PerturbedChild;
 use crate::changes::Changes;
 use crate::error::Error;
 use crate::session::Session;
@@ -65,7 +65,7 @@ pub struct Divergence {
     pub difference: Difference,
     /// Where the entries diverged when the runs were repeated; `None` if the repeated runs were
     /// identical.
-    pub parting: Option<Parting>,
+    pub point: Option<DivergencePoint>,
 }
 
 /// Verifies that a seed of `scenario` is deterministic. The scenario must have been loaded from
@@ -76,30 +76,36 @@ pub struct Divergence {
 /// the command line does.
 pub fn verify(
     session: &Session,
-    asked: &str,
+    name_or_path: &str,
     scenario: &Arc<Scenario>,
     seed: Option<u64>,
     changes: &Changes,
 ) -> Result<VerifyResult, Error> {
     let options = session.options(scenario, seed, changes, Trace::Off)?;
     let seed = options.seed;
-    let here = |window: &Range<u64>| {
+    let run_here = |window: &Range<u64>| {
         let options = Options { window: window.clone(), ..options.clone() };
         run(scenario, session.registry, &options).map_err(Error::data)
     };
-    let child = Witness::spawn(asked, seed, changes, &(0..0))?;
-    let first = here(&(0..0))?;
-    let second = here(&(0..0))?;
+    let child = PerturbedChild::spawn(name_or_path, seed, changes, &(0..0))?;
+    let first = run_here(&(0..0))?;
+    let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
     let mismatch = if first.canary != second.canary {
         Some(Mismatch::HashState { at_start: first.canary.0 != second.canary.0 })
-    } else if let Some(difference) = compare(&Print::from(&first), &Print::from(&second)) {
-        let parting = part(&here(&difference.window)?.entries, &here(&difference.window)?.entries);
-        Some(Mismatch::SameProcess(Box::new(Divergence { difference, parting })))
-    } else if let Some(difference) = compare(&Print::from(&first), &perturbed.print) {
-        let child = Witness::spawn(asked, seed, changes, &difference.window)?;
-        let parting = part(&here(&difference.window)?.entries, &child.wait()?.entries);
-        Some(Mismatch::PerturbedProcess(Box::new(Divergence { difference, parting })))
+    } else if let Some(difference) =
+        compare(&RunFingerprint::from(&first), &RunFingerprint::from(&second))
+    {
+        let point = find_divergence(
+            &run_here(&difference.window)?.entries,
+            &run_here(&difference.window)?.entries,
+        );
+        Some(Mismatch::SameProcess(Box::new(Divergence { difference, point })))
+    } else if let Some(difference) = compare(&RunFingerprint::from(&first), &perturbed.fingerprint)
+    {
+        let child = PerturbedChild::spawn(name_or_path, seed, changes, &difference.window)?;
+        let point = find_divergence(&run_here(&difference.window)?.entries, &child.wait()?.entries);
+        Some(Mismatch::PerturbedProcess(Box::new(Divergence { difference, point })))
     } else {
         None
     };

@@ -13,7 +13,7 @@ use seed::outcome::exit;
 use seed::run::{Options, run};
 use serde::{Deserialize, Serialize};
 
-use super::compare::Print;
+use super::compare::RunFingerprint;
 use crate::changes::Changes;
 use crate::error::Error;
 use crate::json;
@@ -25,7 +25,7 @@ const PERTURB: &str = "WAVETANK_PERTURB";
 
 /// The child's output.
 #[derive(Serialize, Deserialize)]
-struct Answer {
+struct WitnessOutput {
     digest: String,
     events: u64,
     polls: u64,
@@ -39,13 +39,13 @@ struct Answer {
 /// returns the line to print, which includes the digest entries in `window`.
 pub fn witness(
     session: &Session,
-    asked: &str,
+    name_or_path: &str,
     seed: u64,
     changes: &Changes,
     window: Range<u64>,
 ) -> Result<String, Error> {
     let heap = fragment_heap(seed);
-    let scenario = session.scenario(asked, &changes.sets)?;
+    let scenario = session.scenario(name_or_path, &changes.sets)?;
     let options = session.options(&scenario, Some(seed), changes, Trace::Off)?;
     for other in [seed ^ 0x5555, seed.wrapping_add(1)] {
         let before = Options { seed: other, perturbed: true, ..options.clone() };
@@ -54,7 +54,7 @@ pub fn witness(
     let options = Options { perturbed: true, other_wall: !scenario.dated, window, ..options };
     let outcome = run(&scenario, session.registry, &options).map_err(Error::data)?;
     drop(heap);
-    Ok(json::line(&Answer {
+    Ok(json::line(&WitnessOutput {
         digest: outcome.digest,
         events: outcome.events,
         polls: outcome.polls,
@@ -73,38 +73,38 @@ fn fragment_heap(seed: u64) -> Vec<Vec<u8>> {
 }
 
 /// A child process that is doing the perturbed run.
-pub(super) struct Witness(Child);
+pub(super) struct PerturbedChild(Child);
 
 /// The result of the perturbed run.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PerturbedRun {
-    pub print: Print,
+    pub fingerprint: RunFingerprint,
     /// The requested entries of the digest.
     pub entries: Vec<Entry>,
 }
 
-impl Witness {
+impl PerturbedChild {
     pub fn spawn(
-        asked: &str,
+        name_or_path: &str,
         seed: u64,
         changes: &Changes,
         window: &Range<u64>,
-    ) -> Result<Witness, Error> {
+    ) -> Result<PerturbedChild, Error> {
         let io = |e: std::io::Error| {
             Error::new(exit::IO, format!("cannot start the process for the perturbed run: {e}"))
         };
         let mut command = Command::new(std::env::current_exe().map_err(io)?);
-        command.args(["witness", asked, "--seed", &seed.to_string()]);
+        command.args(["witness", name_or_path, "--seed", &seed.to_string()]);
         if !window.is_empty() {
             command.args(["--window", &format!("{}..{}", window.start, window.end)]);
         }
         command.args(changes.arguments()).env(PERTURB, "1");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
-        command.spawn().map(Witness).map_err(io)
+        command.spawn().map(PerturbedChild).map_err(io)
     }
 
     pub fn wait(self) -> Result<PerturbedRun, Error> {
-        let Witness(mut child) = self;
+        let PerturbedChild(mut child) = self;
         let failure = |text: String| Error::new(exit::LIMIT, text);
         let mut text = String::new();
         let read_all = child.stdout.take().expect("piped").read_to_string(&mut text);
@@ -121,16 +121,16 @@ impl Witness {
 }
 
 fn parse(text: &str) -> Option<PerturbedRun> {
-    let answer: Answer = serde_json::from_str(text).ok()?;
-    let checkpoints = answer.checkpoints.iter().map(|c| u128::from_str_radix(c, 16).ok());
-    let print = Print {
-        digest: answer.digest,
+    let output: WitnessOutput = serde_json::from_str(text).ok()?;
+    let checkpoints = output.checkpoints.iter().map(|c| u128::from_str_radix(c, 16).ok());
+    let fingerprint = RunFingerprint {
+        digest: output.digest,
         checkpoints: checkpoints.collect::<Option<_>>()?,
-        events: answer.events,
-        effort: (answer.polls, answer.virtual_ns),
+        events: output.events,
+        effort: (output.polls, output.virtual_ns),
     };
-    let entries = answer.entries.into_iter().map(TraceLine::into_entry).collect::<Option<_>>()?;
-    Some(PerturbedRun { print, entries })
+    let entries = output.entries.into_iter().map(TraceLine::into_entry).collect::<Option<_>>()?;
+    Some(PerturbedRun { fingerprint, entries })
 }
 
 #[cfg(test)]
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(parse("{\"digest\":\"00\"}"), None);
         let text = r#"{"digest": "00", "events": 2, "polls": 3, "virtual_ns": 4,
             "checkpoints": ["ff"], "entries": []}"#;
-        let seen = parse(text).unwrap();
-        assert_eq!((seen.print.checkpoints, seen.print.events), (vec![255], 2));
+        let parsed = parse(text).unwrap();
+        assert_eq!((parsed.fingerprint.checkpoints, parsed.fingerprint.events), (vec![255], 2));
     }
 }

@@ -19,7 +19,7 @@ use crate::result_store::seal;
 
 /// Headroom added to the memory limit, because `RLIMIT_DATA` also counts memory that is mapped but
 /// never touched: the allocator's partly used pages for each size class, and zeroed blocks.
-const UNTOUCHED: u64 = 64 << 20;
+const UNTOUCHED_MEMORY_ALLOWANCE: u64 = 64 << 20;
 
 /// A worker's first response. It holds a hash of the worker's inputs, which the parent compares
 /// with its own.
@@ -31,18 +31,18 @@ pub struct Ready<'a> {
 
 impl Ready<'_> {
     /// Returns the first response of a worker whose inputs hash to `inputs_hash`.
-    pub fn new(contents: &str) -> Ready<'_> {
-        Ready { seed: 0, ready: contents }
+    pub fn new(inputs_hash: &str) -> Ready<'_> {
+        Ready { seed: 0, ready: inputs_hash }
     }
 }
 
 /// Returns the error for arguments that a sweep or study would never pass.
-pub fn unexpected(arguments: &[String]) -> Error {
+pub fn unexpected_arguments(arguments: &[String]) -> Error {
     Error::usage(format!("worker: unexpected arguments {arguments:?}"))
 }
 
 /// Sends a response, which must have a `seed` field. Exits if the parent is gone.
-pub fn answer(value: &impl Serialize) {
+pub fn respond(value: &impl Serialize) {
     // Start with a newline, because a node may have printed a partial line.
     let line = format!("\n{}", seal(&json::to_string(value)));
     let mut stdout = std::io::stdout().lock();
@@ -73,15 +73,15 @@ pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Recei
 /// Limits the process's memory and disables core dumps. An allocation beyond the limit ends the
 /// process. Only the soft limits are lowered, so that the original ones can be restored for the
 /// programs under test.
-pub fn limit(memory: Size) -> Result<(), Error> {
-    let set = |resource, most: u64| {
+pub fn set_limits(memory: Size) -> Result<(), Error> {
+    let set = |resource, requested: u64| {
         // The sweep may have been started with a lower hard limit.
         let maximum = getrlimit(resource).maximum;
-        let current = Some(maximum.map_or(most, |given| given.min(most)));
+        let current = Some(maximum.map_or(requested, |hard_limit| hard_limit.min(requested)));
         let failure =
             |e| Error::new(exit::IO, format!("cannot set the worker's resource limits: {e}"));
         setrlimit(resource, Rlimit { current, maximum }).map_err(failure)
     };
     set(Resource::Core, 0)?;
-    set(Resource::Data, memory.0.saturating_add(UNTOUCHED))
+    set(Resource::Data, memory.0.saturating_add(UNTOUCHED_MEMORY_ALLOWANCE))
 }

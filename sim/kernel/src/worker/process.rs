@@ -30,37 +30,37 @@ use crate::session::Session;
 pub(crate) const WORKER_NAME: &str = "worker";
 const NOT_SERVED: &str = "the program's `main` does not call `kernel::serve_if_worker` first";
 /// How often the stop flag is checked while waiting for a response.
-const GLANCE: Duration = Duration::from_millis(50);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The configuration for starting worker processes.
 #[derive(Clone, Debug)]
-pub struct Launch {
+pub struct LaunchConfig {
     /// The command-line arguments after the program name.
     pub arguments: Vec<String>,
     /// Identifies the inputs that the parent read. A worker must report the same value, or it would
     /// run something else.
-    pub contents: String,
+    pub inputs_id: String,
     /// The wall time limit of a seed.
-    pub patience: Duration,
+    pub seed_timeout: Duration,
     /// Receives all worker output that is not a response.
     notes: fn(&str),
 }
 
-impl Launch {
+impl LaunchConfig {
     /// Creates a configuration whose workers' other output goes to the `session`.
     pub fn new(
         session: &Session,
         arguments: Vec<String>,
-        contents: String,
-        patience: Duration,
-    ) -> Launch {
-        Launch { arguments, contents, patience, notes: session.notes }
+        inputs_id: String,
+        seed_timeout: Duration,
+    ) -> LaunchConfig {
+        LaunchConfig { arguments, inputs_id, seed_timeout, notes: session.notes }
     }
 }
 
 /// Why a worker did not respond.
 #[derive(Debug)]
-pub(super) enum Lost {
+pub(super) enum NoResponse {
     /// The sweep or study was stopped.
     Stopped,
     /// The worker died or was killed. Holds the failure class and a description.
@@ -68,31 +68,35 @@ pub(super) enum Lost {
 }
 
 /// A running worker process.
-pub struct Process {
+pub struct WorkerProcess {
     /// An id that is unique among the workers of a sweep or study.
-    pub number: u64,
+    pub id: u64,
     /// The number of seeds requested from this worker so far.
-    pub served: u32,
+    pub seeds_requested: u32,
     child: Child,
     stdin: ChildStdin,
-    answers: Receiver<(u64, String)>,
-    reason: Option<JoinHandle<Option<Reason>>>,
+    responses: Receiver<(u64, String)>,
+    stderr_thread: Option<JoinHandle<Option<DeathCause>>>,
 }
 
 /// The cause of death that a worker reported on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reason {
-    Memory,
-    Stack,
+enum DeathCause {
+    OutOfMemory,
+    StackOverflow,
 }
 
-impl Process {
+impl WorkerProcess {
     /// Starts a worker and waits until it is ready.
-    pub(super) fn start(launch: &Launch, number: u64, stop: Stop<'_>) -> Result<Process, Error> {
+    pub(super) fn start(
+        launch: &LaunchConfig,
+        id: u64,
+        stop: Stop<'_>,
+    ) -> Result<WorkerProcess, Error> {
         let failure = |text: String| Error::new(exit::IO, format!("worker process: {text}"));
-        let mut own = std::env::args_os();
-        if own.next().is_some_and(|name| name == WORKER_NAME)
-            && own.next().is_some_and(|command| command == *launch.arguments[0])
+        let mut own_args = std::env::args_os();
+        if own_args.next().is_some_and(|name| name == WORKER_NAME)
+            && own_args.next().is_some_and(|command| command == *launch.arguments[0])
         {
             // This process was itself started as a worker. Starting workers from it would recurse
             // forever.
@@ -108,43 +112,44 @@ impl Process {
         let stdin = child.stdin.take().expect("piped");
         let stdout = child.stdout.take().expect("piped");
         let stderr = child.stderr.take().expect("piped");
-        let (sender, answers) = channel();
+        let (sender, responses) = channel();
         let notes = launch.notes;
         let named = |name: &str| std::thread::Builder::new().name(name.to_string());
         let threads = named("answers")
-            .spawn(move || listen(stdout, &sender, notes))
-            .and_then(|_| named("stderr").spawn(move || forward(stderr, notes)));
-        let reason = match threads {
-            Ok(reason) => Some(reason),
+            .spawn(move || read_responses(stdout, &sender, notes))
+            .and_then(|_| named("stderr").spawn(move || forward_stderr(stderr, notes)));
+        let stderr_thread = match threads {
+            Ok(stderr_thread) => Some(stderr_thread),
             Err(error) => {
                 let _ = child.kill();
                 let _ = child.wait();
                 return Err(failure(error.to_string()));
             }
         };
-        let mut process = Process { number, served: 0, child, stdin, answers, reason };
-        let expected = json::to_string(&Ready::new(&launch.contents));
-        match process.answer(0, stop, launch.patience) {
+        let mut process =
+            WorkerProcess { id, seeds_requested: 0, child, stdin, responses, stderr_thread };
+        let expected = json::to_string(&Ready::new(&launch.inputs_id));
+        match process.wait_for_response(0, stop, launch.seed_timeout) {
             Ok(text) if text == expected => Ok(process),
             Ok(_) => Err(Error::data(
                 "the scenario or plan changed while the sweep was running; run it again",
             )),
-            Err(Lost::Stopped) => Ok(process),
-            Err(Lost::Died(_, why)) => Err(failure(format!(
+            Err(NoResponse::Stopped) => Ok(process),
+            Err(NoResponse::Died(_, why)) => Err(failure(format!(
                 "failed to start: {why}. Either its inputs have changed, or {NOT_SERVED}"
             ))),
         }
     }
 
     /// Sends a request line that covers `seeds` seeds.
-    pub(super) fn send(&mut self, line: &str, seeds: u32) -> Result<(), Lost> {
-        self.served += seeds;
+    pub(super) fn send(&mut self, line: &str, seeds: u32) -> Result<(), NoResponse> {
+        self.seeds_requested += seeds;
         let sent = self.stdin.write_all(line.as_bytes());
-        sent.and_then(|()| self.stdin.flush()).map_err(|_| self.buried())
+        sent.and_then(|()| self.stdin.flush()).map_err(|_| self.reap_and_diagnose())
     }
 
     /// Returns the process's peak resident memory in bytes, or 0 if it is unavailable.
-    pub fn memory_max(&self) -> u64 {
+    pub fn peak_memory(&self) -> u64 {
         let path = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(path).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -153,26 +158,26 @@ impl Process {
     }
 
     /// Waits for the response for `seed`, which must be the next of the requested seeds.
-    pub(super) fn answer(
+    pub(super) fn wait_for_response(
         &mut self,
         seed: u64,
         stop: Stop<'_>,
-        patience: Duration,
-    ) -> Result<String, Lost> {
-        let asked = Instant::now();
+        timeout: Duration,
+    ) -> Result<String, NoResponse> {
+        let started = Instant::now();
         loop {
-            match self.answers.recv_timeout(GLANCE) {
-                Ok((of, text)) if of == seed => return Ok(text),
+            match self.responses.recv_timeout(STOP_CHECK_INTERVAL) {
+                Ok((response_seed, text)) if response_seed == seed => return Ok(text),
                 Ok(_) => {}
-                Err(RecvTimeoutError::Disconnected) => return Err(self.buried()),
+                Err(RecvTimeoutError::Disconnected) => return Err(self.reap_and_diagnose()),
                 Err(RecvTimeoutError::Timeout) if stop() => {
-                    return Err(Lost::Stopped);
+                    return Err(NoResponse::Stopped);
                 }
-                Err(RecvTimeoutError::Timeout) if asked.elapsed() >= patience => {
-                    self.end();
-                    let limit = host::unit::show(patience);
+                Err(RecvTimeoutError::Timeout) if started.elapsed() >= timeout => {
+                    self.kill();
+                    let limit = host::unit::show(timeout);
                     let why = format!("no result after {limit} of wall time");
-                    return Err(Lost::Died(Class::Time, why));
+                    return Err(NoResponse::Died(Class::Time, why));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -180,40 +185,42 @@ impl Process {
     }
 
     /// Kills and reaps the process. Returns its exit status.
-    fn end(&mut self) -> Option<ExitStatus> {
+    fn kill(&mut self) -> Option<ExitStatus> {
         // A process that is already exiting keeps its original status.
         let _ = self.child.kill();
         self.child.wait().ok()
     }
 
-    fn buried(&mut self) -> Lost {
-        let status = self.end();
-        let reason = self.reason.take().and_then(|thread| thread.join().ok().flatten());
-        let how = status.map_or("in some way".to_string(), told);
+    fn reap_and_diagnose(&mut self) -> NoResponse {
+        let status = self.kill();
+        let reason = self.stderr_thread.take().and_then(|thread| thread.join().ok().flatten());
+        let how = status.map_or("in some way".to_string(), describe_status);
         let (class, why) = match reason {
-            Some(Reason::Memory) => (Class::Memory, ": more memory than the sweep's --memory"),
-            Some(Reason::Stack) => (Class::Died, ": stack overflow"),
+            Some(DeathCause::OutOfMemory) => {
+                (Class::Memory, ": more memory than the sweep's --memory")
+            }
+            Some(DeathCause::StackOverflow) => (Class::Died, ": stack overflow"),
             None => (Class::Died, ""),
         };
-        Lost::Died(class, format!("worker died ({how}){why}"))
+        NoResponse::Died(class, format!("worker died ({how}){why}"))
     }
 }
 
-impl Drop for Process {
+impl Drop for WorkerProcess {
     fn drop(&mut self) {
-        self.end();
+        self.kill();
     }
 }
 
 /// Forwards responses until the worker closes its stdout. Other lines are node output, and go to
 /// `notes`.
-fn listen(stdout: impl Read, answers: &Sender<(u64, String)>, notes: fn(&str)) {
+fn read_responses(stdout: impl Read, responses: &Sender<(u64, String)>, notes: fn(&str)) {
     for line in BufReader::new(stdout).split(b'\n') {
         let Ok(line) = line else { return };
         let line = String::from_utf8_lossy(&line);
         match unseal(&line) {
-            Some(answer) => {
-                if answers.send(answer).is_err() {
+            Some(response) => {
+                if responses.send(response).is_err() {
                     return;
                 }
             }
@@ -224,24 +231,24 @@ fn listen(stdout: impl Read, answers: &Sender<(u64, String)>, notes: fn(&str)) {
 }
 
 /// Forwards a worker's stderr to `notes`, and returns the cause of death that it mentions, if any.
-fn forward(stderr: impl Read, notes: fn(&str)) -> Option<Reason> {
+fn forward_stderr(stderr: impl Read, notes: fn(&str)) -> Option<DeathCause> {
     let mut reason = None;
     for line in BufReader::new(stderr).split(b'\n') {
         let Ok(line) = line else { break };
         let line = String::from_utf8_lossy(&line);
-        reason = reason_in(&line).or(reason);
+        reason = parse_death_cause(&line).or(reason);
         notes(&format!("{line}\n"));
     }
     reason
 }
 
-fn reason_in(line: &str) -> Option<Reason> {
+fn parse_death_cause(line: &str) -> Option<DeathCause> {
     let memory = line.starts_with("memory allocation of ") && line.contains("failed");
     let stack = line.contains("has overflowed its stack");
-    if memory { Some(Reason::Memory) } else { stack.then_some(Reason::Stack) }
+    if memory { Some(DeathCause::OutOfMemory) } else { stack.then_some(DeathCause::StackOverflow) }
 }
 
-fn told(status: ExitStatus) -> String {
+fn describe_status(status: ExitStatus) -> String {
     let Some(signal) = status.signal() else {
         return status.code().map_or(status.to_string(), |code| format!("exit code {code}"));
     };
@@ -255,17 +262,20 @@ mod tests {
 
     #[test]
     fn exit_statuses_are_described() {
-        assert_eq!(told(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
-        assert_eq!(told(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
-        assert_eq!(told(ExitStatus::from_raw(64)), "signal 64");
-        assert_eq!(told(ExitStatus::from_raw(3 << 8)), "exit code 3");
+        assert_eq!(describe_status(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
+        assert_eq!(describe_status(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
+        assert_eq!(describe_status(ExitStatus::from_raw(64)), "signal 64");
+        assert_eq!(describe_status(ExitStatus::from_raw(3 << 8)), "exit code 3");
     }
 
     #[test]
     fn death_cause_is_parsed_from_stderr() {
         let stack = "thread 'seed 7' (123) has overflowed its stack";
-        assert_eq!(reason_in(stack), Some(Reason::Stack));
-        assert_eq!(reason_in("memory allocation of 99 bytes failed"), Some(Reason::Memory));
-        assert_eq!(reason_in("fatal runtime error: stack overflow, aborting"), None);
+        assert_eq!(parse_death_cause(stack), Some(DeathCause::StackOverflow));
+        assert_eq!(
+            parse_death_cause("memory allocation of 99 bytes failed"),
+            Some(DeathCause::OutOfMemory)
+        );
+        assert_eq!(parse_death_cause("fatal runtime error: stack overflow, aborting"), None);
     }
 }

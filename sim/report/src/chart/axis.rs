@@ -8,28 +8,28 @@
 
 /// The scale is logarithmic if the largest value is at least this multiple of the smallest positive
 /// one.
-const DECADES: f64 = 20.0;
+const LOG_MIN_RATIO: f64 = 20.0;
 /// The fraction of a logarithmic axis taken by the linear segment that starts at zero.
-const FOOT: f64 = 0.1;
+const LINEAR_SEGMENT: f64 = 0.1;
 /// The approximate number of intervals between ticks on a linear axis.
-const PARTS: f64 = 5.0;
+const TICK_INTERVALS: f64 = 5.0;
 /// A linear axis starts at zero unless its smallest value is at least this fraction of its largest.
-const FAR: f64 = 0.5;
+const NONZERO_START_RATIO: f64 = 0.5;
 /// The mantissas of round numbers.
-const ROUND: [f64; 4] = [1.0, 2.0, 5.0, 10.0];
+const ROUND_MANTISSAS: [f64; 4] = [1.0, 2.0, 5.0, 10.0];
 
 /// The scale of an axis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Axis {
-    least: f64,
-    most: f64,
+    min: f64,
+    max: f64,
     kind: Kind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     /// Linear, with this step between ticks.
-    Even(f64),
+    Linear(f64),
     /// Logarithmic from this value upwards.
     Log(f64),
 }
@@ -37,33 +37,29 @@ enum Kind {
 impl Axis {
     /// Creates an axis for `values`. Its range also covers `interval_ends`, the bounds of their
     /// confidence intervals.
-    pub fn of(values: &[f64], beside: &[f64]) -> Axis {
+    pub fn of(values: &[f64], interval_ends: &[f64]) -> Axis {
         let finite = |from: &[f64]| from.iter().copied().filter(|v| v.is_finite()).collect();
         let values: Vec<f64> = finite(values);
-        let beside: Vec<f64> = finite(beside);
-        let all = || values.iter().chain(&beside).copied();
-        let least = all().fold(f64::MAX, f64::min);
-        let most = all().fold(f64::MIN, f64::max);
-        if least > most {
-            return Axis { least: 0.0, most: 1.0, kind: Kind::Even(0.5) };
+        let interval_ends: Vec<f64> = finite(interval_ends);
+        let all = || values.iter().chain(&interval_ends).copied();
+        let min = all().fold(f64::MAX, f64::min);
+        let max = all().fold(f64::MIN, f64::max);
+        if min > max {
+            return Axis { min: 0.0, max: 1.0, kind: Kind::Linear(0.5) };
         }
-        let positive = values.iter().copied().filter(|v| *v > 0.0).fold(f64::MAX, f64::min);
-        let greatest = values.iter().copied().fold(0.0, f64::max);
-        if least >= 0.0 && greatest >= positive * DECADES {
-            let from = round_below(positive);
-            let most = round_above(most);
-            return Axis {
-                least: if least < from { 0.0 } else { from },
-                most,
-                kind: Kind::Log(from),
-            };
+        let min_positive = values.iter().copied().filter(|v| *v > 0.0).fold(f64::MAX, f64::min);
+        let max_value = values.iter().copied().fold(0.0, f64::max);
+        if min >= 0.0 && max_value >= min_positive * LOG_MIN_RATIO {
+            let from = round_below(min_positive);
+            let max = round_above(max);
+            return Axis { min: if min < from { 0.0 } else { from }, max, kind: Kind::Log(from) };
         }
-        let begin = if least >= 0.0 && least < most * FAR { 0.0 } else { least };
-        let span = if most > begin { most - begin } else { most.abs().max(1.0) };
-        let step = round_above(span / PARTS);
-        let least = (begin / step).floor() * step;
-        let most = ((most / step).ceil() * step).max(least + step);
-        Axis { least, most, kind: Kind::Even(step) }
+        let begin = if min >= 0.0 && min < max * NONZERO_START_RATIO { 0.0 } else { min };
+        let span = if max > begin { max - begin } else { max.abs().max(1.0) };
+        let step = round_above(span / TICK_INTERVALS);
+        let min = (begin / step).floor() * step;
+        let max = ((max / step).ceil() * step).max(min + step);
+        Axis { min, max, kind: Kind::Linear(step) }
     }
 
     /// Whether the scale is logarithmic.
@@ -73,43 +69,49 @@ impl Axis {
 
     /// Returns the position of `value`, from 0 to 1. Values outside the range are clamped.
     pub fn at(&self, value: f64) -> f64 {
-        let place = match self.kind {
-            Kind::Even(_) => (value - self.least) / (self.most - self.least),
+        let position = match self.kind {
+            Kind::Linear(_) => (value - self.min) / (self.max - self.min),
             Kind::Log(from) => {
-                let foot = if self.least < from { FOOT } else { 0.0 };
+                let linear_part = if self.min < from { LINEAR_SEGMENT } else { 0.0 };
                 match value <= from {
-                    true => foot * value / from,
+                    true => linear_part * value / from,
                     false => {
-                        foot + (1.0 - foot) * (value / from).log10() / (self.most / from).log10()
+                        linear_part
+                            + (1.0 - linear_part) * (value / from).log10()
+                                / (self.max / from).log10()
                     }
                 }
             }
         };
         // The last bit of a logarithm depends on the platform. Round, so that the output does not.
-        (place.clamp(0.0, 1.0) * 1e6).round() / 1e6
+        (position.clamp(0.0, 1.0) * 1e6).round() / 1e6
     }
 
     /// Returns at most `limit` round tick values.
-    pub fn ticks(&self, most: usize) -> Vec<f64> {
+    pub fn ticks(&self, limit: usize) -> Vec<f64> {
         match self.kind {
-            Kind::Even(step) => {
-                let parts = ((self.most - self.least) / step).round() as usize;
-                let every = (parts + 1).div_ceil(most.max(1)).max(1);
-                (0..=parts).step_by(every).map(|i| self.least + i as f64 * step).collect()
+            Kind::Linear(step) => {
+                let intervals = ((self.max - self.min) / step).round() as usize;
+                let every = (intervals + 1).div_ceil(limit.max(1)).max(1);
+                (0..=intervals).step_by(every).map(|i| self.min + i as f64 * step).collect()
             }
             Kind::Log(from) => {
-                let zero = (self.least < from).then_some(0.0);
-                let room = most.saturating_sub(usize::from(zero.is_some())).max(1);
-                let within = |v: &f64| *v >= from * 0.999 && *v <= self.most * 1.001;
+                let zero = (self.min < from).then_some(0.0);
+                let budget = limit.saturating_sub(usize::from(zero.is_some())).max(1);
+                let within = |v: &f64| *v >= from * 0.999 && *v <= self.max * 1.001;
                 let first = from.log10().floor() as i32;
-                let decades = (self.most.log10().ceil() as i32 - first).max(1);
-                let all = |heads: &[f64], every: i32| -> Vec<f64> {
-                    let powers = (0..=decades).filter(|d| d % every == 0).map(|d| power(first + d));
-                    powers.flat_map(|p| heads.iter().map(move |h| h * p)).filter(within).collect()
+                let decades = (self.max.log10().ceil() as i32 - first).max(1);
+                let all = |mantissas: &[f64], every: i32| -> Vec<f64> {
+                    let powers =
+                        (0..=decades).filter(|d| d % every == 0).map(|d| power_of_ten(first + d));
+                    powers
+                        .flat_map(|p| mantissas.iter().map(move |h| h * p))
+                        .filter(within)
+                        .collect()
                 };
-                let finer = [all(&ROUND[..3], 1), all(&[1.0, 3.0], 1)].into_iter();
-                let coarser = (1..=decades + 1).map(|every| all(&ROUND[..1], every));
-                let fits = |ticks: &Vec<f64>| ticks.len() <= room;
+                let finer = [all(&ROUND_MANTISSAS[..3], 1), all(&[1.0, 3.0], 1)].into_iter();
+                let coarser = (1..=decades + 1).map(|every| all(&ROUND_MANTISSAS[..1], every));
+                let fits = |ticks: &Vec<f64>| ticks.len() <= budget;
                 zero.into_iter()
                     .chain(finer.chain(coarser).find(fits).unwrap_or_default())
                     .collect()
@@ -120,22 +122,22 @@ impl Axis {
 
 /// Returns 10^`exponent`. Negative exponents use division, which gives the same result as the
 /// decimal literal.
-fn power(exponent: i32) -> f64 {
+fn power_of_ten(exponent: i32) -> f64 {
     if exponent < 0 { 1.0 / 10f64.powi(-exponent) } else { 10f64.powi(exponent) }
 }
 
 /// Returns the largest round number that is at most `value`, which must be positive.
 fn round_below(value: f64) -> f64 {
-    let decade = power(value.log10().floor() as i32);
-    let heads = ROUND.iter().rev().map(|head| head * decade);
-    heads.into_iter().find(|round| *round <= value * 1.000_001).unwrap_or(decade)
+    let decade = power_of_ten(value.log10().floor() as i32);
+    let mantissas = ROUND_MANTISSAS.iter().rev().map(|mantissa| mantissa * decade);
+    mantissas.into_iter().find(|round| *round <= value * 1.000_001).unwrap_or(decade)
 }
 
 /// Returns the smallest round number that is at least `value`, which must be positive.
 fn round_above(value: f64) -> f64 {
-    let decade = power(value.log10().floor() as i32);
-    let mut heads = ROUND.iter().map(|head| head * decade);
-    heads.find(|round| *round >= value * 0.999_999).unwrap_or(10.0 * decade)
+    let decade = power_of_ten(value.log10().floor() as i32);
+    let mut mantissas = ROUND_MANTISSAS.iter().map(|mantissa| mantissa * decade);
+    mantissas.find(|round| *round >= value * 0.999_999).unwrap_or(10.0 * decade)
 }
 
 #[cfg(test)]
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!((axis.at(1.0), axis.at(10.0), axis.at(100.0)), (0.0, 0.5, 1.0));
         assert_eq!(axis.ticks(3), [1.0, 10.0, 100.0]);
         let axis = Axis::of(&[0.0, 4.0, 300.0], &[1.0]);
-        assert_eq!((axis.at(0.0), axis.at(2.0), axis.at(500.0)), (0.0, FOOT, 1.0));
+        assert_eq!((axis.at(0.0), axis.at(2.0), axis.at(500.0)), (0.0, LINEAR_SEGMENT, 1.0));
         assert_eq!(axis.ticks(4), [0.0, 10.0, 100.0]);
     }
 
@@ -173,17 +175,17 @@ mod tests {
                 prop_oneof![Just(0.0), 1e-6f64..1e12, 10.0f64..20.0, -5.0f64..5.0],
                 1..20,
             ),
-            most in 2usize..12,
+            limit in 2usize..12,
         ) {
             let axis = Axis::of(&values, &[]);
             values.sort_by(f64::total_cmp);
-            let places: Vec<f64> = values.iter().map(|v| axis.at(*v)).collect();
-            prop_assert!(places.is_sorted(), "{places:?}");
-            prop_assert!(places.iter().all(|p| (0.0..=1.0).contains(p)));
-            let ticks = axis.ticks(most);
-            prop_assert!(!ticks.is_empty() && ticks.len() <= most, "{ticks:?} of {axis:?}");
-            let places: Vec<f64> = ticks.iter().map(|v| axis.at(*v)).collect();
-            prop_assert!(places.is_sorted_by(|a, b| a < b), "{ticks:?} at {places:?}");
+            let positions: Vec<f64> = values.iter().map(|v| axis.at(*v)).collect();
+            prop_assert!(positions.is_sorted(), "{positions:?}");
+            prop_assert!(positions.iter().all(|p| (0.0..=1.0).contains(p)));
+            let ticks = axis.ticks(limit);
+            prop_assert!(!ticks.is_empty() && ticks.len() <= limit, "{ticks:?} of {axis:?}");
+            let positions: Vec<f64> = ticks.iter().map(|v| axis.at(*v)).collect();
+            prop_assert!(positions.is_sorted_by(|a, b| a < b), "{ticks:?} at {positions:?}");
         }
     }
 }

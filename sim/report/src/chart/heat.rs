@@ -13,17 +13,17 @@ use std::fmt::Write;
 /// The width and height of a tile, in pixels.
 const TILE: (i64, i64) = (112, 46);
 /// The approximate width of a character, in pixels.
-const CHAR: i64 = 8;
+const CHAR_WIDTH: i64 = 8;
 /// The margin around the image, in pixels.
-const EDGE: i64 = 16;
+const MARGIN: i64 = 16;
 /// The height of a line of text, in pixels.
 const LINE: i64 = 20;
 /// The number of colour swatches in the legend.
-const STEPS: i64 = 5;
+const LEGEND_STEPS: i64 = 5;
 /// The RGB gradient stops, from the smallest value to the largest.
-const STOPS: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
+const GRADIENT: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
 /// The colour level of the largest value. The smallest value has level 0.
-const FULL: i64 = 30_000;
+const LEVEL_MAX: i64 = 30_000;
 
 /// How a tile is highlighted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Mark {
     /// The recommended cell.
     Best,
     /// The cell violates a constraint.
-    Broken,
+    Violating,
 }
 
 /// One cell of a heat map.
@@ -64,11 +64,11 @@ pub struct Panel {
 
 /// A heat map of one metric over two parameters.
 #[derive(Clone, Debug)]
-pub struct Heat {
+pub struct HeatMap {
     /// The title at the top of the image.
     pub title: String,
     /// The name and unit of the plotted metric.
-    pub what: String,
+    pub metric: String,
     /// The label of the horizontal axis.
     pub x: String,
     /// The label of the vertical axis.
@@ -87,14 +87,14 @@ impl Panel {
 
     /// Adds a tile. Columns and rows are ordered by first use.
     pub fn put(&mut self, x: String, y: String, tile: Tile) {
-        let place = |of: &mut Vec<String>, name: String| {
-            of.iter().position(|known| *known == name).unwrap_or_else(|| {
-                of.push(name);
-                of.len() - 1
+        let index_of = |labels: &mut Vec<String>, name: String| {
+            labels.iter().position(|known| *known == name).unwrap_or_else(|| {
+                labels.push(name);
+                labels.len() - 1
             })
         };
-        let x = place(&mut self.xs, x);
-        let y = place(&mut self.ys, y);
+        let x = index_of(&mut self.xs, x);
+        let y = index_of(&mut self.ys, y);
         self.tiles.push((x, y, tile));
     }
 
@@ -104,60 +104,65 @@ impl Panel {
     }
 }
 
-impl Heat {
+impl HeatMap {
     /// Renders the heat map as an SVG document.
     pub fn svg(&self) -> String {
         let names = self.panels.iter().flat_map(|p| &p.ys).chain([&self.y]);
-        let gutter = EDGE + CHAR * names.map(|n| width(n)).max().unwrap_or(0) + CHAR;
-        let across = self.panels.iter().map(|p| p.xs.len() as i64).max().unwrap_or(0);
-        let title = EDGE + CHAR * width(&self.title).max(width(&self.what) + 4) * 9 / 8;
-        let wide = (gutter + across.max(STEPS) * TILE.0).max(title) + EDGE;
+        let gutter = MARGIN + CHAR_WIDTH * names.map(|n| width(n)).max().unwrap_or(0) + CHAR_WIDTH;
+        let columns = self.panels.iter().map(|p| p.xs.len() as i64).max().unwrap_or(0);
+        let title = MARGIN + CHAR_WIDTH * width(&self.title).max(width(&self.metric) + 4) * 9 / 8;
+        let total_width = (gutter + columns.max(LEGEND_STEPS) * TILE.0).max(title) + MARGIN;
         let mut body = String::new();
-        let mut y = EDGE + LINE;
-        line(&mut body, (EDGE, y - 6), "title", &self.title);
+        let mut y = MARGIN + LINE;
+        write_text(&mut body, (MARGIN, y - 6), "title", &self.title);
         y += LINE;
-        line(&mut body, (EDGE, y - 6), "plain", &format!("colour: {}", self.what));
+        write_text(&mut body, (MARGIN, y - 6), "plain", &format!("colour: {}", self.metric));
         y += LINE / 2;
         for panel in &self.panels {
             self.panel(&mut body, panel, (gutter, y));
             y += panel.height();
         }
         self.legend(&mut body, (gutter, y + LINE / 2));
-        let high = y + LINE / 2 + TILE.1 + 2 * LINE + EDGE;
+        let total_height = y + LINE / 2 + TILE.1 + 2 * LINE + MARGIN;
         format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{wide}\" height=\"{high}\" \
-             viewBox=\"0 0 {wide} {high}\">\n<style>text{{font-family:monospace;font-size:13px;fill:#222}}\
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{total_width}\" height=\"{total_height}\" \
+             viewBox=\"0 0 {total_width} {total_height}\">\n<style>text{{font-family:monospace;font-size:13px;fill:#222}}\
              .title{{font-size:15px;font-weight:bold}}.small{{font-size:11px}}\
              .mid{{text-anchor:middle}}.end{{text-anchor:end}}.light{{fill:#fff}}</style>\n\
-             <rect width=\"{wide}\" height=\"{high}\" fill=\"#fff\"/>\n{body}</svg>\n"
+             <rect width=\"{total_width}\" height=\"{total_height}\" fill=\"#fff\"/>\n{body}</svg>\n"
         )
     }
 
     fn panel(&self, body: &mut String, panel: &Panel, (left, top): (i64, i64)) {
         let mut y = top + LINE;
         if !panel.title.is_empty() {
-            line(body, (EDGE, y - 6), "plain", &panel.title);
+            write_text(body, (MARGIN, y - 6), "plain", &panel.title);
             y += LINE;
         }
-        line(body, (left - CHAR, y - 6), "end small", &self.y);
+        write_text(body, (left - CHAR_WIDTH, y - 6), "end small", &self.y);
         for (i, name) in panel.xs.iter().enumerate() {
-            line(body, (left + i as i64 * TILE.0 + TILE.0 / 2, y - 6), "mid", name);
+            write_text(body, (left + i as i64 * TILE.0 + TILE.0 / 2, y - 6), "mid", name);
         }
         for (i, name) in panel.ys.iter().enumerate() {
-            line(body, (left - CHAR, y + i as i64 * TILE.1 + TILE.1 / 2 + 4), "end", name);
+            write_text(
+                body,
+                (left - CHAR_WIDTH, y + i as i64 * TILE.1 + TILE.1 / 2 + 4),
+                "end",
+                name,
+            );
         }
-        for (at, down, tile) in &panel.tiles {
-            let place = (left + *at as i64 * TILE.0, y + *down as i64 * TILE.1);
+        for (column, row, tile) in &panel.tiles {
+            let place = (left + *column as i64 * TILE.0, y + *row as i64 * TILE.1);
             self.tile(body, tile, place);
         }
         let below = y + panel.ys.len() as i64 * TILE.1 + 14;
         let middle = left + panel.xs.len() as i64 * TILE.0 / 2;
-        line(body, (middle, below), "mid small", &self.x);
+        write_text(body, (middle, below), "mid small", &self.x);
     }
 
     fn tile(&self, body: &mut String, tile: &Tile, (x, y): (i64, i64)) {
         let level = tile.value.map(|v| self.level(v));
-        let ([r, g, b], dark) = level.map_or(([238; 3], false), |l| (colour(l), l > FULL / 2));
+        let ([r, g, b], dark) = level.map_or(([238; 3], false), |l| (colour(l), l > LEVEL_MAX / 2));
         let (w, h) = TILE;
         let _ = writeln!(
             body,
@@ -179,22 +184,22 @@ impl Heat {
         match tile.mark {
             Mark::None => {}
             Mark::Best => body.push_str(&edge("")),
-            Mark::Broken => {
+            Mark::Violating => {
                 let right = x + w - 8;
                 let low = y + 16;
-                line(body, (right, low), &format!("end small{light}"), "x");
+                write_text(body, (right, low), &format!("end small{light}"), "x");
             }
         }
-        line(body, (x + w / 2, y + h / 2), &format!("mid{light}"), &tile.text);
-        line(body, (x + w / 2, y + h / 2 + 15), &format!("mid small{light}"), &tile.note);
+        write_text(body, (x + w / 2, y + h / 2), &format!("mid{light}"), &tile.text);
+        write_text(body, (x + w / 2, y + h / 2 + 15), &format!("mid small{light}"), &tile.note);
     }
 
     fn legend(&self, body: &mut String, (left, top): (i64, i64)) {
-        let Some((least, most)) = self.bounds() else { return };
-        line(body, (left, top + 10), "small", &self.what);
-        for step in 0..STEPS {
-            let share = |a: i64, b: i64| a + (b - a) * step / (STEPS - 1);
-            let level = share(0, FULL);
+        let Some((min, max)) = self.bounds() else { return };
+        write_text(body, (left, top + 10), "small", &self.metric);
+        for step in 0..LEGEND_STEPS {
+            let interpolate = |a: i64, b: i64| a + (b - a) * step / (LEGEND_STEPS - 1);
+            let level = interpolate(0, LEVEL_MAX);
             let [r, g, b] = colour(level);
             let x = left + step * TILE.0;
             let y = top + LINE;
@@ -206,27 +211,27 @@ impl Heat {
             );
             // On a logarithmic scale, label only the two ends: the interpolated values between them
             // would be misleading.
-            if !self.log || step == 0 || step == STEPS - 1 {
-                let light = if level > FULL / 2 { "mid light" } else { "mid" };
-                line(body, (x + w / 2, y + 14), light, &thousandths(share(least, most)));
+            if !self.log || step == 0 || step == LEGEND_STEPS - 1 {
+                let light = if level > LEVEL_MAX / 2 { "mid light" } else { "mid" };
+                write_text(body, (x + w / 2, y + 14), light, &thousandths(interpolate(min, max)));
             }
         }
         let marks = self.panels.iter().flat_map(|p| &p.tiles).map(|(_, _, t)| t.mark);
         let marks: Vec<Mark> = marks.collect();
-        let mut words = Vec::new();
+        let mut notes = Vec::new();
         if self.log {
-            words.push("logarithmic colour scale");
+            notes.push("logarithmic colour scale");
         }
         if marks.contains(&Mark::Best) {
-            words.push("outlined: recommended");
+            notes.push("outlined: recommended");
         }
-        if marks.contains(&Mark::Broken) {
-            words.push("x: violates a constraint");
+        if marks.contains(&Mark::Violating) {
+            notes.push("x: violates a constraint");
         }
         if self.panels.iter().flat_map(|p| &p.tiles).any(|(_, _, t)| !t.note.is_empty()) {
-            words.push("[95% confidence interval of the mean]");
+            notes.push("[95% confidence interval of the mean]");
         }
-        line(body, (EDGE, top + 2 * LINE + 18), "small", &words.join("; "));
+        write_text(body, (MARGIN, top + 2 * LINE + 18), "small", &notes.join("; "));
     }
 
     fn bounds(&self) -> Option<(i64, i64)> {
@@ -243,13 +248,13 @@ impl Heat {
     /// Maps a value to a colour level, from 0 for the smallest value to `LEVEL_MAX` for the
     /// largest.
     fn level(&self, value: i64) -> i64 {
-        let Some((least, most)) = self.bounds() else { return 0 };
+        let Some((min, max)) = self.bounds() else { return 0 };
         let at = |v: i64| {
-            if self.log { log2(v.saturating_sub(least).max(0) as u64 + 1) } else { v - least }
+            if self.log { log2(v.saturating_sub(min).max(0) as u64 + 1) } else { v - min }
         };
         let part = i128::from(at(value));
-        let whole = i128::from(at(most));
-        if whole == 0 { 0 } else { (part * i128::from(FULL) / whole) as i64 }
+        let whole = i128::from(at(max));
+        if whole == 0 { 0 } else { (part * i128::from(LEVEL_MAX) / whole) as i64 }
     }
 }
 
@@ -257,7 +262,7 @@ fn width(text: &str) -> i64 {
     text.chars().count() as i64
 }
 
-fn line(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
+fn write_text(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
     if text.is_empty() {
         return;
     }
@@ -267,11 +272,11 @@ fn line(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
 
 /// Returns the RGB colour of a level from 0 to `LEVEL_MAX`.
 fn colour(level: i64) -> [i64; 3] {
-    let span = FULL / (STOPS.len() as i64 - 1);
-    let first = (level / span).clamp(0, STOPS.len() as i64 - 2) as usize;
+    let span = LEVEL_MAX / (GRADIENT.len() as i64 - 1);
+    let first = (level / span).clamp(0, GRADIENT.len() as i64 - 2) as usize;
     let within = level - first as i64 * span;
-    let a = STOPS[first];
-    let b = STOPS[first + 1];
+    let a = GRADIENT[first];
+    let b = GRADIENT[first + 1];
     std::array::from_fn(|i| a[i] + (b[i] - a[i]) * within / span)
 }
 
@@ -307,7 +312,7 @@ mod tests {
 
     use super::*;
 
-    fn heat(values: &[i64], log: bool) -> Heat {
+    fn heat(values: &[i64], log: bool) -> HeatMap {
         let mut panel = Panel::new("p < q".to_string());
         for (i, value) in values.iter().enumerate() {
             let text = value.to_string();
@@ -316,9 +321,9 @@ mod tests {
             panel.put(format!("x{}", i % 3), format!("y{}", i / 3), tile);
         }
         let text = |t: &str| t.to_string();
-        Heat {
+        HeatMap {
             title: text("T"),
-            what: text("w ms"),
+            metric: text("w ms"),
             x: text("x"),
             y: text("y"),
             log,
@@ -355,8 +360,8 @@ mod tests {
             let levels: Vec<i64> = sorted.iter().map(|v| heat.level(*v)).collect();
             prop_assert!(levels.is_sorted());
             prop_assert_eq!(levels[0], 0);
-            let most = if sorted[0] == sorted[sorted.len() - 1] { 0 } else { FULL };
-            prop_assert_eq!(levels[levels.len() - 1], most);
+            let max = if sorted[0] == sorted[sorted.len() - 1] { 0 } else { LEVEL_MAX };
+            prop_assert_eq!(levels[levels.len() - 1], max);
             for level in levels {
                 prop_assert!(colour(level).iter().all(|c| (0..=255).contains(c)));
             }

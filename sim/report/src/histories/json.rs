@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct VerdictJson<'a> {
     id: &'a Value,
     verdict: &'a str,
     prefix_events: Option<usize>,
@@ -27,7 +27,7 @@ struct Details<'a> {
 /// Returns one line of JSON for a verdict, or an empty string for an invalid input line.
 pub fn json(event: Event<'_>) -> String {
     let line = match event {
-        Event::Judged(history, judgement) => Line {
+        Event::Judged(history, judgement) => VerdictJson {
             id: &history.id,
             verdict: judgement.verdict.word(),
             prefix_events: judgement.prefix_events,
@@ -37,7 +37,7 @@ pub fn json(event: Event<'_>) -> String {
         },
         Event::Reported(id, report) => {
             let violation = report.violation.as_ref();
-            Line {
+            VerdictJson {
                 id,
                 verdict: report.verdict,
                 prefix_events: violation.map(|v| v.prefix_events),

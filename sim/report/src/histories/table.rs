@@ -6,18 +6,18 @@ use judge::{History, Judgement, Ruling};
 use kernel::histories::{Event, Tally};
 use serde_json::Value;
 
-use super::account::{of_judgement, of_violation, plain, shown};
+use super::details::{id_text, render_judgement, render_violation, sanitised};
 use crate::table::{row, table};
 use crate::terminal::Paint;
 
 /// The maximum number of violations shown in detail, and of notes.
-const ACCOUNTS: usize = 20;
+const DETAILS_MAX: usize = 20;
 
 /// Collects the verdicts of `judge` and renders them as a table.
 #[derive(Default)]
 pub struct HistoryTable {
     rows: Vec<Vec<String>>,
-    accounts: Vec<String>,
+    details: Vec<String>,
     notes: Vec<String>,
 }
 
@@ -31,44 +31,52 @@ impl HistoryTable {
         }
     }
 
-    fn wants_account(&self, ruling: Ruling) -> bool {
-        ruling == Ruling::Violated && self.accounts.len() < ACCOUNTS
+    fn wants_details(&self, ruling: Ruling) -> bool {
+        ruling == Ruling::Violated && self.details.len() < DETAILS_MAX
     }
 
-    fn row(&mut self, id: String, verdict: &str, failure: Option<(&Value, usize)>, events: usize) {
-        let (op, prefix) = failure.map(|(op, n)| (shown(&plain(op), 24), n.to_string())).unzip();
+    fn add_row(
+        &mut self,
+        id: String,
+        verdict: &str,
+        failure: Option<(&Value, usize)>,
+        events: usize,
+    ) {
+        let (op, prefix) =
+            failure.map(|(op, n)| (sanitised(&id_text(op), 24), n.to_string())).unzip();
         let [op, prefix] = [op, prefix].map(|cell| cell.unwrap_or("-".to_string()));
         self.rows.push(vec![id, verdict.to_string(), op, prefix, events.to_string()]);
     }
 
     fn add_judgement(&mut self, history: &History, judgement: &Judgement) {
-        let wanted = self.wants_account(judgement.verdict);
+        let wanted = self.wants_details(judgement.verdict);
         let failure = judgement.op.as_ref().zip(judgement.prefix_events);
-        self.row(
-            shown(&plain(&history.id), 40),
+        self.add_row(
+            sanitised(&id_text(&history.id), 40),
             judgement.verdict.word(),
             failure,
             history.events.len(),
         );
-        self.accounts.extend(wanted.then(|| of_judgement(history, judgement)));
+        self.details.extend(wanted.then(|| render_judgement(history, judgement)));
     }
 
     fn add_report(&mut self, id: &Value, report: &Report) {
-        let wanted = self.wants_account(report.ruling);
+        let wanted = self.wants_details(report.ruling);
         // Keep the end of a long name, because that is where paths differ.
-        let name = plain(id);
+        let name = id_text(id);
         let name = match name.char_indices().nth_back(37) {
             Some((at @ 3.., _)) => format!("..{}", &name[at..]),
             _ => name,
         };
         let violation = report.violation.as_ref();
         let failure = violation.map(|violation| (&violation.op, violation.prefix_events));
-        self.row(shown(&name, 40), report.verdict, failure, report.events);
-        self.accounts
-            .extend(violation.filter(|_| wanted).map(|violation| of_violation(id, violation)));
+        self.add_row(sanitised(&name, 40), report.verdict, failure, report.events);
+        self.details
+            .extend(violation.filter(|_| wanted).map(|violation| render_violation(id, violation)));
         for (i, note) in report.notes.iter().enumerate() {
-            let note = if i == 0 { note.clone() } else { format!("{}: {note}", shown(&name, 40)) };
-            if !self.notes.contains(&note) && (i == 0 || self.notes.len() < ACCOUNTS) {
+            let note =
+                if i == 0 { note.clone() } else { format!("{}: {note}", sanitised(&name, 40)) };
+            if !self.notes.contains(&note) && (i == 0 || self.notes.len() < DETAILS_MAX) {
                 self.notes.push(note);
             }
         }
@@ -80,8 +88,8 @@ impl HistoryTable {
         let mut rows = vec![row(["history", "verdict", "op", "prefix", "events"])];
         rows.append(&mut self.rows);
         let mut text = if judged > 0 { table(rows, 0, Some(3)) } else { String::new() };
-        self.accounts.iter().for_each(|account| text.push_str(account));
-        let hidden = violated.saturating_sub(self.accounts.len());
+        self.details.iter().for_each(|details| text.push_str(details));
+        let hidden = violated.saturating_sub(self.details.len());
         if hidden > 0 {
             let hidden = host::human::counted(hidden, "more violations");
             text.push_str(&format!("\n{hidden} not shown in detail\n"));
@@ -89,10 +97,11 @@ impl HistoryTable {
         if !self.notes.is_empty() {
             text.push_str(&format!("\n{}\n", self.notes.join("\n")));
         }
-        let good = judged - violated - unknown - valid;
+        let linearizable = judged - violated - unknown - valid;
         let valid = if valid > 0 { format!("{valid} valid, ") } else { String::new() };
         let paint = Paint::stdout();
-        let sum = format!("{good} linearizable, {valid}{violated} violated, {unknown} unknown");
+        let sum =
+            format!("{linearizable} linearizable, {valid}{violated} violated, {unknown} unknown");
         let sum = if violated > 0 { paint.bad(&sum) } else { paint.good(&sum) };
         let bad = match bad {
             0 => String::new(),

@@ -13,29 +13,29 @@ impl Html {
     pub fn element(
         tag: &'static str,
         class: &'static str,
-        inside: impl IntoIterator<Item = Html>,
+        children: impl IntoIterator<Item = Html>,
     ) -> Html {
         let class = if class.is_empty() { class.into() } else { format!(" class=\"{class}\"") };
-        let inside: Html = inside.into_iter().collect();
-        Html(format!("<{tag}{class}>{inside}</{tag}>"))
+        let children: Html = children.into_iter().collect();
+        Html(format!("<{tag}{class}>{children}</{tag}>"))
     }
 
     /// Creates an element with attributes and children.
     pub fn with(
         tag: &'static str,
         attributes: &[(&'static str, &dyn std::fmt::Display)],
-        inside: impl IntoIterator<Item = Html>,
+        children: impl IntoIterator<Item = Html>,
     ) -> Html {
         let mut out = format!("<{tag}");
         for (name, value) in attributes {
             let _ = write!(out, " {name}=\"{}\"", text(&value.to_string()));
         }
-        let inside: Html = inside.into_iter().collect();
-        Html(format!("{out}>{inside}</{tag}>"))
+        let children: Html = children.into_iter().collect();
+        Html(format!("{out}>{children}</{tag}>"))
     }
 
     /// Creates an empty `div` for a script to fill.
-    pub fn place(id: &'static str) -> Html {
+    pub fn placeholder(id: &'static str) -> Html {
         Html(format!("<div id=\"{id}\"></div>"))
     }
 }
@@ -69,18 +69,18 @@ pub fn text(text: &str) -> Html {
 }
 
 /// Creates a number that is displayed as `label` and sorted by `value`.
-pub fn number(value: f64, shown: &str) -> Html {
-    Html(format!("<data value=\"{value}\">{}</data>", text(shown)))
+pub fn number(value: f64, label: &str) -> Html {
+    Html(format!("<data value=\"{value}\">{}</data>", text(label)))
 }
 
 /// Creates a `pre` element, for text with aligned columns.
-pub fn preformatted(shown: &str) -> Html {
-    Html::element("pre", "", [text(shown)])
+pub fn preformatted(content: &str) -> Html {
+    Html::element("pre", "", [text(content)])
 }
 
 /// Creates a shell command with a copy button.
-pub fn command(typed: &str) -> Html {
-    Html::element("code", "command", [text(typed)])
+pub fn command(command_line: &str) -> Html {
+    Html::element("code", "command", [text(command_line)])
 }
 
 /// Creates a sortable table.

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use kernel::error::Error;
-use kernel::files::{writable, write_atomically};
+use kernel::files::{check_writable, write_atomically};
 use kernel::observe::Observer;
 use kernel::outcome::Examined;
 use kernel::parallel::locked;
 
 use super::html;
-use super::page::Page;
-use super::record::{Film, History, Perfetto, Recorder};
+use super::record::{History, PerfettoWriter, Recorder, Recording};
+use super::text::RunReport;
 use crate::terminal::{Paint, err};
 
 /// The requested files of one run.
@@ -23,7 +23,7 @@ pub struct RunFiles<'a> {
     /// `None` if no file was requested.
     recorder: Option<Arc<Mutex<Recorder>>>,
     /// The data for the HTML report, available once the run has ended.
-    film: Option<Film>,
+    recording: Option<Recording>,
 }
 
 impl<'a> RunFiles<'a> {
@@ -38,17 +38,17 @@ impl<'a> RunFiles<'a> {
                 "--report and --perfetto name the same file; give each a different one",
             ));
         }
-        report.map_or(Ok(()), |path| writable(path, "html"))?;
-        perfetto.map_or(Ok(()), |path| writable(path, "json"))?;
-        let trace = perfetto.map(Perfetto::create).transpose()?;
-        history.map_or(Ok(()), |path| writable(path, "edn"))?;
+        report.map_or(Ok(()), |path| check_writable(path, "html"))?;
+        perfetto.map_or(Ok(()), |path| check_writable(path, "json"))?;
+        let trace = perfetto.map(PerfettoWriter::create).transpose()?;
+        history.map_or(Ok(()), |path| check_writable(path, "edn"))?;
         let recorder = Recorder::of(
-            report.map(|_| Film::default()),
+            report.map(|_| Recording::default()),
             trace,
             history.map(|_| History::default()),
         );
         let recorder = recorder.map(|recorder| Arc::new(Mutex::new(recorder)));
-        Ok(RunFiles { report, perfetto, history, recorder, film: None })
+        Ok(RunFiles { report, perfetto, history, recorder, recording: None })
     }
 
     /// The observer that the run needs, if any.
@@ -62,7 +62,7 @@ impl<'a> RunFiles<'a> {
     pub fn finish(&mut self, run: &mut Examined) -> Result<(), Error> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         let mut recorder = locked(recorder);
-        self.film = recorder.finish(&run.outcome)?;
+        self.recording = recorder.finish(&run.outcome)?;
         if let Some(path) = self.perfetto {
             err(&format!("Perfetto trace written to {}\n", path.display()));
         }
@@ -81,9 +81,12 @@ impl<'a> RunFiles<'a> {
     }
 
     /// Writes the HTML report, after [`RunFiles::finish`].
-    pub fn write_report(self, page: &Page<'_>) -> Result<(), Error> {
-        if let Some((path, film)) = self.report.zip(self.film) {
-            write_atomically(path, &html::page(&Page { paint: Paint::Off, ..page.clone() }, film))?;
+    pub fn write_report(self, run_report: &RunReport<'_>) -> Result<(), Error> {
+        if let Some((path, recording)) = self.report.zip(self.recording) {
+            write_atomically(
+                path,
+                &html::render(&RunReport { paint: Paint::Off, ..run_report.clone() }, recording),
+            )?;
             err(&format!("report written to {}\n", path.display()));
         }
         Ok(())

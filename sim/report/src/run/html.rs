@@ -8,10 +8,10 @@ use kernel::run::show;
 use serde::Serialize;
 
 use crate::glossary::{head, heads};
-use crate::html::{Html, Sheet, Tone, command, number, preformatted, table, text};
-use crate::run::page::{Page, asked_for, capitals, fired};
-use crate::run::record::{Film, faults};
-use crate::run::story;
+use crate::html::{Html, HtmlPage, Tone, command, number, preformatted, table, text};
+use crate::run::record::{Recording, faults};
+use crate::run::text::{RunReport, fault_cells, listed_metrics, verdict_label};
+use crate::run::timeline;
 use crate::text::{clipped, seconds};
 use host::text::quoted;
 
@@ -21,27 +21,27 @@ const BYTES_MAX: usize = 1_990_000;
 /// ones are kept.
 const FAULTS_MAX: usize = 400;
 /// The length limits of one message, and of the embedded terminal output.
-const SENTENCE_CHARS_MAX: usize = 1_000;
-const TOLD_CHARS_MAX: usize = 20_000;
+const MESSAGE_CHARS_MAX: usize = 1_000;
+const OUTPUT_CHARS_MAX: usize = 20_000;
 
 /// Renders the complete HTML document.
-pub fn page(page: &Page<'_>, mut film: Film) -> String {
-    let told = preformatted(&clipped(&page.render(), TOLD_CHARS_MAX));
-    let sheet = top(page)
-        .section("", Html::place("picture"))
+pub fn render(page: &RunReport<'_>, mut recording: Recording) -> String {
+    let terminal_output = preformatted(&clipped(&page.render(), OUTPUT_CHARS_MAX));
+    let sheet = header(page)
+        .section("", Html::placeholder("picture"))
         .section(const { head("rerun") }, commands(page))
-        .section(const { head("metrics") }, measures(page))
-        .section(const { head("terminal output") }, told)
+        .section(const { head("metrics") }, metrics(page))
+        .section(const { head("terminal output") }, terminal_output)
         .data("run", &outline(page))
         .style(include_str!("html/run.css"))
         .script(include_str!("html/run_model.js"))
         .script(include_str!("html/run_lanes.js"))
         .script(include_str!("html/run.js"));
-    let room_bytes = BYTES_MAX.saturating_sub(sheet.render().len());
-    sheet.data("film", &film.cut(room_bytes, &page.outcome.violations)).render()
+    let free_bytes = BYTES_MAX.saturating_sub(sheet.render().len());
+    sheet.data("film", &recording.trim_to_fit(free_bytes, &page.outcome.violations)).render()
 }
 
-fn top(page: &Page<'_>) -> Sheet {
+fn header(page: &RunReport<'_>) -> HtmlPage {
     let o = page.outcome;
     let tone = match o.verdict {
         Verdict::Pass | Verdict::Shown => Tone::Good,
@@ -49,41 +49,42 @@ fn top(page: &Page<'_>) -> Sheet {
         Verdict::Fail | Verdict::Flaky => Tone::Bad,
     };
     let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
-    let sentence = |said: &str| text(&clipped(said, SENTENCE_CHARS_MAX));
-    let typed = Html::element("code", "", [sentence(&page.typed)]);
-    let ground = match page.deciding() {
+    let sentence = |message: &str| text(&clipped(message, MESSAGE_CHARS_MAX));
+    let changes = Html::element("code", "", [sentence(&page.change_args)]);
+    let explanation = match page.deciding_violation() {
         Some(v) => Html::from_iter([
             Html::element("strong", "bad", [text(&v.check)]),
             sentence(&format!(" violated at {}: {}", seconds(v.at_ns), v.text)),
         ]),
-        None => sentence(&(page.ground() + &page.doubts())),
+        None => sentence(&(page.checked_summary() + &page.inconclusive_reasons())),
     };
-    Sheet::new(&format!("{}, seed {}", o.scenario, o.seed))
-        .badge(tone, &format!("{}{class}", capitals(o.verdict)))
-        .lead(Html::element("span", "soft", [sentence(&page.scenario.head.title.0), typed]))
-        .lead(ground)
+    HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
+        .badge(tone, &format!("{}{class}", verdict_label(o.verdict)))
+        .intro(Html::element("span", "soft", [sentence(&page.scenario.head.title.0), changes]))
+        .intro(explanation)
 }
 
-fn commands(page: &Page<'_>) -> Html {
+fn commands(page: &RunReport<'_>) -> Html {
     let o = page.outcome;
     let program = page.registry.program();
-    let asked = quoted(page.asked);
+    let scenario_arg = quoted(page.scenario_arg);
     let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
-    let typed =
-        |verb| command(&format!("{program} {verb} {asked} --seed {}{}", o.seed, page.typed));
-    verbs.iter().map(typed).collect()
+    let command_for = |verb| {
+        command(&format!("{program} {verb} {scenario_arg} --seed {}{}", o.seed, page.change_args))
+    };
+    verbs.iter().map(command_for).collect()
 }
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
-fn measures(page: &Page<'_>) -> Html {
+fn metrics(page: &RunReport<'_>) -> Html {
     let mut columns = const { heads(["metrics", "this run"]) }.to_vec();
-    columns.extend(page.cure.map(|cure| cure.scenario.as_str()));
+    columns.extend(page.fix.map(|cure| cure.scenario.as_str()));
     let row = |name: &str| {
-        let values = [page.outcome].into_iter().chain(page.cure).map(|o| o.measure(name));
+        let values = [page.outcome].into_iter().chain(page.fix).map(|o| o.measure(name));
         let cells = values.map(|m| m.map_or(text("-"), |m| number(m.number(), &show(m))));
         [text(name)].into_iter().chain(cells).collect()
     };
-    let mut names = asked_for(page.scenario);
+    let mut names = listed_metrics(page.scenario);
     if names.is_empty() {
         names.extend(page.outcome.measures.iter().filter(|m| m.value > 0).map(|m| m.name));
     }
@@ -94,7 +95,7 @@ fn measures(page: &Page<'_>) -> Html {
 #[derive(Serialize)]
 struct Outline<'a> {
     end: u64,
-    story: Vec<StoryLine<'a>>,
+    story: Vec<TimelineEntry<'a>>,
     faults: Vec<Fault<'a>>,
     operations: &'a [Operation],
     faults_left_out: usize,
@@ -102,7 +103,7 @@ struct Outline<'a> {
 }
 
 #[derive(Serialize)]
-struct StoryLine<'a> {
+struct TimelineEntry<'a> {
     at: u64,
     host: &'a str,
     source: &'a str,
@@ -129,27 +130,28 @@ struct Violation<'a> {
     about: String,
 }
 
-fn outline<'a>(page: &Page<'a>) -> Outline<'a> {
+fn outline<'a>(page: &RunReport<'a>) -> Outline<'a> {
     let o = page.outcome;
-    let choice = page.choice(story::LINES_MAX);
-    let story = choice.lines.iter().map(|at| {
+    let selection = page.select_events(timeline::LINES_MAX);
+    let timeline = selection.lines.iter().map(|at| {
         let line = &o.trace[*at];
-        StoryLine {
+        TimelineEntry {
             at: line.at,
             host: &line.host,
             source: line.source,
             word: line.word,
-            text: Film::text(line.source, &line.text),
-            loud: choice.loud.contains(at),
+            text: Recording::text(line.source, &line.text),
+            loud: selection.highlighted.contains(at),
         }
     });
     let mut faults: Vec<_> = faults(o).collect();
-    let left_out = faults.len().saturating_sub(FAULTS_MAX);
-    if left_out > 0 {
-        faults.drain(FAULTS_MAX / 2..FAULTS_MAX / 2 + left_out);
+    let omitted = faults.len().saturating_sub(FAULTS_MAX);
+    if omitted > 0 {
+        faults.drain(FAULTS_MAX / 2..FAULTS_MAX / 2 + omitted);
     }
     let faults = faults.into_iter().map(|(fault, to_ns)| {
-        let about = Film::text("fault", fired(fault)[3..].join("; ").trim_matches([';', ' ']));
+        let about =
+            Recording::text("fault", fault_cells(fault)[3..].join("; ").trim_matches([';', ' ']));
         Fault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
     });
     let violations = o.violations.iter().map(|v| {
@@ -159,15 +161,15 @@ fn outline<'a>(page: &Page<'a>) -> Outline<'a> {
             word: &v.check,
             hosts: &v.hosts,
             claim: check.map(|c| c.about),
-            about: clipped(&v.text, SENTENCE_CHARS_MAX),
+            about: clipped(&v.text, MESSAGE_CHARS_MAX),
         }
     });
     Outline {
         end: o.virtual_ns,
-        story: story.collect(),
+        story: timeline.collect(),
         faults: faults.collect(),
         operations: &page.evidence.operations,
-        faults_left_out: left_out,
+        faults_left_out: omitted,
         violations: violations.collect(),
     }
 }

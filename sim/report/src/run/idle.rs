@@ -16,25 +16,25 @@ use crate::text::{grouped, seconds};
 /// Returns one line about the faults that never fired, or `None` if all did.
 pub fn unfired(outcome: &Outcome) -> Option<String> {
     let idle: Vec<_> = outcome.idle.iter().filter(|idle| idle.hosts.is_empty()).collect();
-    let of = |why| idle.iter().filter(|idle| idle.why == why).count() as u64;
+    let count_of = |why| idle.iter().filter(|idle| idle.why == why).count() as u64;
     let all = idle.len() as u64;
-    let end = ended(outcome);
+    let end = describe_end(outcome);
     let why = match idle.as_slice() {
         [] => return None,
         [one] if one.why != Why::Late => one.text.clone(),
         [_] => format!("{end}, before it was due"),
-        _ if of(Why::Late) == all => format!("{end}, before they were due"),
-        _ if of(Why::Nobody) == all => "no host matched their `on` selector".to_string(),
+        _ if count_of(Why::Late) == all => format!("{end}, before they were due"),
+        _ if count_of(Why::Nobody) == all => "no host matched their `on` selector".to_string(),
         _ => {
             let reasons = [Why::Late, Why::NoEvent, Why::Branched, Why::Nobody];
-            format!("{end}; {}", reasons_of(reasons.map(|why| (why.word(), of(why)))))
+            format!("{end}; {}", format_reasons(reasons.map(|why| (why.word(), count_of(why)))))
         }
     };
     Some(format!("{all} skipped: {why}"))
 }
 
 /// Summarises why none of a run's faults had an effect.
-pub fn in_vain(outcome: &Outcome) -> String {
+pub fn no_effect_reasons(outcome: &Outcome) -> String {
     let mut reasons: Vec<&str> = outcome.idle.iter().map(|idle| idle.text.as_str()).collect();
     reasons.dedup();
     match reasons.as_slice() {
@@ -42,16 +42,16 @@ pub fn in_vain(outcome: &Outcome) -> String {
         _ => {
             let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
             outcome.idle.iter().for_each(|idle| *counts.entry(idle.why.word()).or_default() += 1);
-            reasons_of(counts)
+            format_reasons(counts)
         }
     }
 }
 
 /// Formats (reason keyword, number of faults) pairs as a list, omitting zero counts.
-pub fn reasons_of<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
-    let told = |(why, count): (&str, u64)| format!("{} {}", grouped(count), phrase(why));
+pub fn format_reasons<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
+    let describe = |(why, count): (&str, u64)| format!("{} {}", grouped(count), phrase(why));
     let counts = counts.into_iter().filter(|(_, count)| *count > 0);
-    counts.map(told).collect::<Vec<_>>().join(", ")
+    counts.map(describe).collect::<Vec<_>>().join(", ")
 }
 
 fn phrase(why: &str) -> &'static str {
@@ -68,21 +68,21 @@ fn phrase(why: &str) -> &'static str {
 }
 
 /// Returns the time at which all faults were healed, if the trace has it.
-pub fn healed(outcome: &Outcome) -> Option<Time> {
+pub fn heal_time(outcome: &Outcome) -> Option<Time> {
     let heal = outcome.trace.iter().find(|l| l.source == "phase" && l.word == "heal");
     heal.map(|line| line.at)
 }
 
 /// Returns how long a fault was active, if it was healed early because the load phase ended.
-pub fn cut_short(outcome: &Outcome, fault: &Fired) -> Option<Time> {
-    let healed = healed(outcome)?;
+pub fn shortened_duration(outcome: &Outcome, fault: &Fired) -> Option<Time> {
+    let healed = heal_time(outcome)?;
     let early = fault.at < healed && fault.at.saturating_add(fault.lasts) > healed;
     (early && fault.lasts > 0).then(|| healed - fault.at)
 }
 
 /// Describes when the remaining faults of the plan were dropped, with the time if it is known.
-fn ended(outcome: &Outcome) -> String {
-    match healed(outcome) {
+fn describe_end(outcome: &Outcome) -> String {
+    match heal_time(outcome) {
         Some(at) => format!("the load ended at {}", seconds(at)),
         None if outcome.class.is_some() => {
             format!("the run ended at {}", seconds(outcome.virtual_ns))
@@ -99,7 +99,7 @@ mod tests {
     fn reasons_are_described_and_zero_counts_omitted() {
         let counts = [("late", 2), ("spared", 0), ("no_event", 1_000)];
         assert_eq!(
-            reasons_of(counts),
+            format_reasons(counts),
             "2 due later, 1,000 waiting for an event that did not occur"
         );
     }

@@ -11,11 +11,11 @@ use serde::Serialize;
 pub fn line(
     scenario: &Scenario,
     run: &Examined,
-    cure: Option<&Examined>,
+    fix: Option<&Examined>,
     replay: Option<&Replay>,
 ) -> String {
     #[derive(Serialize)]
-    struct Line<'a> {
+    struct RunJson<'a> {
         #[serde(flatten)]
         result: SeedResult,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -24,7 +24,7 @@ pub fn line(
         replay: Option<&'a Replay>,
     }
     let mut result = SeedResult::of(run);
-    result.cure = cure.map(|cure| Box::new(SeedResult::of(cure)));
-    let origin = (result.exit_code() != exit::OK).then(|| Origin::here(scenario));
-    kernel::json::line(&Line { result, origin, replay })
+    result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
+    let origin = (result.exit_code() != exit::OK).then(|| Origin::current(scenario));
+    kernel::json::line(&RunJson { result, origin, replay })
 }

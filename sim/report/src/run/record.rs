@@ -2,19 +2,19 @@
 //! Perfetto trace, and a [`History`] of client operations for external checkers. The first two
 //! receive the simulator's observer events, and the time spans that `spans` derives from them.
 
-mod film;
+mod buffer;
 mod history;
 mod perfetto;
-mod reel;
+mod recording;
 mod spans;
 
 use kernel::Time;
-use kernel::observe::{Observer, Seen};
+use kernel::observe::{Observer, RunActivity};
 use kernel::outcome::Outcome;
 
-pub use film::Film;
 pub use history::History;
-pub use perfetto::Perfetto;
+pub use perfetto::PerfettoWriter;
+pub use recording::Recording;
 use spans::Spans;
 pub use spans::faults;
 
@@ -24,8 +24,8 @@ use kernel::error::Error;
 #[derive(Default)]
 pub struct Recorder {
     spans: Spans,
-    film: Option<Film>,
-    perfetto: Option<Perfetto>,
+    recording: Option<Recording>,
+    perfetto: Option<PerfettoWriter>,
     /// The history of client operations, until the caller takes it.
     pub history: Option<History>,
 }
@@ -33,29 +33,29 @@ pub struct Recorder {
 impl Recorder {
     /// Creates a recorder, or returns `None` if no output was requested.
     pub fn of(
-        film: Option<Film>,
-        perfetto: Option<Perfetto>,
+        recording: Option<Recording>,
+        perfetto: Option<PerfettoWriter>,
         history: Option<History>,
     ) -> Option<Recorder> {
-        let wanted = film.is_some() || perfetto.is_some() || history.is_some();
-        wanted.then(|| Recorder { film, perfetto, history, ..Recorder::default() })
+        let wanted = recording.is_some() || perfetto.is_some() || history.is_some();
+        wanted.then(|| Recorder { recording, perfetto, history, ..Recorder::default() })
     }
 
     /// Ends all open spans, completes the Perfetto trace, and returns the recording.
-    pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<Film>, Error> {
+    pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<Recording>, Error> {
         self.spans.end_all(outcome.virtual_ns);
-        self.pass_spans_on();
+        self.flush_spans();
         self.perfetto.take().map(|perfetto| perfetto.finish(outcome)).transpose()?;
-        Ok(self.film.take())
+        Ok(self.recording.take())
     }
 
-    fn pass_spans_on(&mut self) {
+    fn flush_spans(&mut self) {
         for span in self.spans.ended.drain(..) {
             if let Some(perfetto) = &mut self.perfetto {
                 perfetto.span(&span);
             }
-            if let Some(film) = &mut self.film {
-                film.span(span);
+            if let Some(recording) = &mut self.recording {
+                recording.span(span);
             }
         }
     }
@@ -63,16 +63,16 @@ impl Recorder {
 
 impl Observer for Recorder {
     fn begin(&mut self, hosts: &[&str], nodes: usize) {
-        self.film.iter_mut().for_each(|film| film.begin(hosts, nodes));
+        self.recording.iter_mut().for_each(|recording| recording.begin(hosts, nodes));
         self.perfetto.iter_mut().for_each(|perfetto| perfetto.begin(hosts, nodes));
     }
 
-    fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
+    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         self.history.iter_mut().for_each(|history| history.see(at_ns, seen));
         self.spans.see(at_ns, seen);
-        self.pass_spans_on();
-        if !spans::tells_all_of(seen) {
-            self.film.iter_mut().for_each(|film| film.see(at_ns, seen));
+        self.flush_spans();
+        if !spans::is_covered_by_span(seen) {
+            self.recording.iter_mut().for_each(|recording| recording.see(at_ns, seen));
             self.perfetto.iter_mut().for_each(|perfetto| perfetto.see(at_ns, seen));
         }
     }

@@ -13,7 +13,7 @@ pub struct StudyReport<'a> {
     /// Whether each cell is on the Pareto front.
     pub(super) front: Vec<bool>,
     /// The constraints that each cell violates.
-    pub(super) broken: Vec<Vec<&'a str>>,
+    pub(super) violated: Vec<Vec<&'a str>>,
     pub(super) advice: Vec<Advice>,
 }
 
@@ -29,30 +29,30 @@ impl<'a> StudyReport<'a> {
             study,
             table,
             front: table.front(study),
-            broken,
+            violated: broken,
             advice: table.advice(study),
         }
     }
 
     /// Returns the command that reruns the first of the `failed` runs.
-    pub(super) fn again(&self, failed: &FailedRuns) -> String {
+    pub(super) fn rerun_command(&self, failed: &FailedRuns) -> String {
         let program = self.result.program;
         let seed = failed.seed;
         let scenario = quoted(&self.study.scenario);
-        let sets = set(&self.result.loaded.sets_of(failed.cell));
+        let sets = format_sets(&self.result.loaded.sets_of(failed.cell));
         format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
     }
 
     /// Returns `before` followed by the user's `--set` options, or an empty string if there were
     /// none.
-    pub(super) fn typed(&self, before: &str) -> String {
-        let sets = set(&self.result.loaded.typed);
+    pub(super) fn set_options(&self, before: &str) -> String {
+        let sets = format_sets(&self.result.loaded.given_sets);
         if sets.is_empty() { sets } else { format!("{before}{sets}") }
     }
 
     pub(super) fn marks(&self, cell: usize) -> String {
         let best = self.advice.iter().any(|a| a.names(cell));
-        let marks = [(best, '>'), (self.front[cell], '*'), (!self.broken[cell].is_empty(), 'x')];
+        let marks = [(best, '>'), (self.front[cell], '*'), (!self.violated[cell].is_empty(), 'x')];
         marks.iter().filter(|m| m.0).map(|m| m.1).collect()
     }
 
@@ -64,12 +64,12 @@ impl<'a> StudyReport<'a> {
 }
 
 /// Returns the number of seeds for which a cell has measurements.
-pub(super) fn seeds_of(cell: &Cell) -> usize {
+pub(super) fn seed_count(cell: &Cell) -> usize {
     cell.summaries.iter().flatten().map(|s| s.seeds).max().unwrap_or(0)
 }
 
 /// Formats (key, value) pairs as `--set` options.
-fn set(sets: &[(String, String)]) -> String {
+fn format_sets(sets: &[(String, String)]) -> String {
     let word =
         |(key, value): &(String, String)| format!("--set {}", quoted(&format!("{key}={value}")));
     sets.iter().map(word).collect::<Vec<_>>().join(" ")

@@ -8,15 +8,15 @@ use super::conclusions::StudyReport;
 impl StudyReport<'_> {
     /// The report as CSV.
     pub fn csv(&self) -> String {
-        let words = "seeds,measure,unit,mean,p10,p50,p90,p99,p999,max,ci_low,ci_high,\
+        let header = "seeds,measure,unit,mean,p10,p50,p90,p99,p999,max,ci_low,ci_high,\
                      failed,broken,front,recommended";
         let params = self.study.params.iter().map(|p| field(&p.name));
-        let mut text = params.chain([words.to_string()]).collect::<Vec<_>>().join(",") + "\n";
+        let mut text = params.chain([header.to_string()]).collect::<Vec<_>>().join(",") + "\n";
         for (at, cell) in self.table.cells.iter().enumerate() {
             let best = self.advice.iter().any(|a| a.names(at));
-            let judged = [
+            let cell_status = [
                 self.result.failed[at].to_string(),
-                field(&self.broken[at].join("; ")),
+                field(&self.violated[at].join("; ")),
                 self.front[at].to_string(),
                 best.to_string(),
             ];
@@ -26,8 +26,8 @@ impl StudyReport<'_> {
                 let summary = cell.summaries[i].as_ref();
                 let seeds = summary.map_or(0, |s| s.seeds);
                 line.extend([seeds.to_string(), field(&column.name), unit]);
-                line.extend(figures(summary));
-                line.extend(judged.iter().cloned());
+                line.extend(statistics(summary));
+                line.extend(cell_status.iter().cloned());
                 text.push_str(&(line.join(",") + "\n"));
             }
         }
@@ -36,7 +36,7 @@ impl StudyReport<'_> {
 }
 
 /// Returns the statistics of a CSV line in header order, or empty fields if nothing was measured.
-fn figures(summary: Option<&Summary>) -> Vec<String> {
+fn statistics(summary: Option<&Summary>) -> Vec<String> {
     let Some(s) = summary else { return vec![String::new(); 9] };
     let [low, high] = s.ci;
     let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];

@@ -6,7 +6,7 @@ use kernel::study::advice::{Advice, Cell};
 use kernel::study::statistics::Summary;
 use serde::Serialize;
 
-use super::conclusions::{StudyReport, seeds_of};
+use super::conclusions::{StudyReport, seed_count};
 
 type Settings<'a> = BTreeMap<&'a str, &'a str>;
 
@@ -67,11 +67,11 @@ impl<'a> StudyReport<'a> {
             study: &study.name,
             scenario: &study.scenario,
             seeds: format!("{:?}", result.seeds),
-            sets: settings(&result.loaded.typed),
+            sets: settings(&result.loaded.given_sets),
             units: columns.map(|(i, c)| (c.name.as_str(), table.unit(study, i))).collect(),
             cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),
             failed: &result.failed,
-            broken: &self.broken,
+            broken: &self.violated,
             front: &self.front,
             recommended: self.advice.iter().map(advice).collect(),
             turns: study.turns.as_ref().map(|bound| table.turns(study, bound)),
@@ -83,7 +83,7 @@ impl<'a> StudyReport<'a> {
         let columns = self.study.columns.iter().zip(&cell.summaries);
         CellJson {
             params: params.map(|(param, value)| (param.name.as_str(), value.as_str())).collect(),
-            seeds: seeds_of(cell),
+            seeds: seed_count(cell),
             measures: columns
                 .filter_map(|(c, s)| Some((c.name.as_str(), summary(s.as_ref()?))))
                 .collect(),

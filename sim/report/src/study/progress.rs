@@ -7,12 +7,12 @@ use kernel::study::{RunCounts, StudyRunner};
 use crate::progress::{Progress, clear};
 
 /// A progress line that is removed when it is dropped.
-struct Line {
+struct ProgressGuard {
     progress: Progress,
-    begun: Instant,
+    started: Instant,
 }
 
-impl Drop for Line {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         clear();
     }
@@ -24,10 +24,12 @@ pub fn progress(runner: &StudyRunner<'_>) -> impl FnMut(RunCounts) + use<> {
     let seeds = runner.seed_count() as f64;
     let mut line = None;
     move |counts| {
-        let start =
-            || Line { progress: Progress::runs(&name, counts.total), begun: Instant::now() };
+        let start = || ProgressGuard {
+            progress: Progress::runs(&name, counts.total),
+            started: Instant::now(),
+        };
         let line = line.get_or_insert_with(start);
-        let pace = counts.finished as f64 / seeds / line.begun.elapsed().as_secs_f64().max(1e-3);
+        let pace = counts.finished as f64 / seeds / line.started.elapsed().as_secs_f64().max(1e-3);
         line.progress.rename(format!("{name}  {pace:.2} cells/s"));
         line.progress.tick(counts.finished, counts.failed);
     }

@@ -5,7 +5,7 @@ use kernel::study::FailedRuns;
 use kernel::study::column::figure;
 use kernel::study::statistics::{INTERVAL_SEEDS, RESAMPLES, Summary};
 
-use super::conclusions::{StudyReport, seeds_of};
+use super::conclusions::{StudyReport, seed_count};
 use crate::glossary::{self, head, heads};
 use crate::table::{row, table, wrapped};
 use crate::terminal::Paint;
@@ -13,7 +13,7 @@ use crate::terminal::Paint;
 /// The quantile table is omitted if it would have more rows than this.
 const QUANTILES_MAX: usize = 48;
 /// The minimum number of cells for which the Pareto front is plotted.
-const PICTURED_MIN: usize = 8;
+const PLOT_CELLS_MIN: usize = 8;
 
 impl StudyReport<'_> {
     /// The report for the terminal.
@@ -25,7 +25,7 @@ impl StudyReport<'_> {
             self.table.cells.len(),
             seeds.start,
             seeds.end,
-            self.typed("   ")
+            self.set_options("   ")
         );
         let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
         let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
@@ -33,21 +33,24 @@ impl StudyReport<'_> {
         text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
         text.push_str(&self.failures());
         text.push_str(&self.legend());
-        text.push_str(&self.picture());
+        text.push_str(&self.plot());
         if self.table.cells.len() * self.study.columns.len() <= QUANTILES_MAX {
             text.push_str(&format!("\n  quantiles, nearest rank\n{}", self.quantiles()));
         }
         for advice in &self.advice {
-            let told = wrapped(&advice.text, 4, 100);
-            text.push_str(&format!("\n  {}\n{told}", paint.bold(const { head("recommended") })));
+            let paragraph = wrapped(&advice.text, 4, 100);
+            text.push_str(&format!(
+                "\n  {}\n{paragraph}",
+                paint.bold(const { head("recommended") })
+            ));
         }
-        text.push_str(&self.turns(paint));
+        text.push_str(&self.deciding_parameters(paint));
         text
     }
 
     /// Renders the Pareto plot, if there are enough cells for it to be useful.
-    fn picture(&self) -> String {
-        match self.plane().filter(|_| self.table.cells.len() >= PICTURED_MIN) {
+    fn plot(&self) -> String {
+        match self.pareto_plot().filter(|_| self.table.cells.len() >= PLOT_CELLS_MIN) {
             Some(plane) => format!("\n{}", plane.text()),
             None => String::new(),
         }
@@ -55,23 +58,25 @@ impl StudyReport<'_> {
 
     /// Lists the failed runs by kind, each with the command that reruns the first of them.
     fn failures(&self) -> String {
-        let line = |f: &FailedRuns| format!("  failed  {} {}: {}\n", f.runs, f.kind, self.again(f));
+        let line = |f: &FailedRuns| {
+            format!("  failed  {} {}: {}\n", f.runs, f.kind, self.rerun_command(f))
+        };
         let lines: String = self.result.failures.iter().map(line).collect();
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
     /// Renders which parameters decide the study's bound: the effect of each in turn, and the
     /// conclusion.
-    fn turns(&self, paint: Paint) -> String {
+    fn deciding_parameters(&self, paint: Paint) -> String {
         let Some(bound) = &self.study.turns else { return String::new() };
         let (unit, scale) = self.scale(bound.column);
         let name = format!("{} {unit}", self.study.columns[bound.column].name);
         let mut text = String::new();
         let steps = self.table.ladder(self.study, bound.column);
         if !steps.is_empty() {
-            let [parameter, from, to, then] =
+            let [parameter, from, to, afterwards] =
                 const { heads(["parameter", "from", "to", "afterwards"]) };
-            let mut rows = vec![row([parameter, from, to, name.trim_end(), then])];
+            let mut rows = vec![row([parameter, from, to, name.trim_end(), afterwards])];
             rows.extend(steps.iter().map(|step| {
                 let [before, after] = step.means.map(|mean| figure(mean / scale));
                 let [from, to] = &step.values;
@@ -80,8 +85,8 @@ impl StudyReport<'_> {
             let title = paint.bold(const { head("effect of each parameter") });
             text.push_str(&format!("\n  {title}\n{}", table(rows, 4, Some(3))));
         }
-        let told = wrapped(&self.table.turns(self.study, bound), 4, 100);
-        text + &format!("\n  {}\n{told}", paint.bold(const { head("deciding parameters") }))
+        let paragraph = wrapped(&self.table.turns(self.study, bound), 4, 100);
+        text + &format!("\n  {}\n{paragraph}", paint.bold(const { head("deciding parameters") }))
     }
 
     pub(super) fn means(&self) -> Vec<Vec<String>> {
@@ -105,19 +110,19 @@ impl StudyReport<'_> {
     }
 
     pub(super) fn legend(&self) -> String {
-        let several = self.table.cells.iter().any(|c| seeds_of(c) >= INTERVAL_SEEDS);
+        let several = self.table.cells.iter().any(|c| seed_count(c) >= INTERVAL_SEEDS);
         let bootstrap = format!(
             "Values are means, with 95% confidence intervals in brackets ({RESAMPLES} bootstrap \
              resamples). Differences between cells are paired by seed."
         );
-        let told = if several {
+        let paragraph = if several {
             bootstrap.as_str()
         } else {
             "Values are means. Confidence intervals need at least 3 seeds."
         };
-        let mut text = format!("\n{}", wrapped(told, 2, 100));
-        let mut say = |there: bool, line: String| {
-            if there {
+        let mut text = format!("\n{}", wrapped(paragraph, 2, 100));
+        let mut add_line = |applies: bool, line: String| {
+            if applies {
                 text.push_str(&format!("  {line}\n"));
             }
         };
@@ -126,9 +131,9 @@ impl StudyReport<'_> {
         let bounds: Vec<&str> = self.study.constraints.iter().map(|c| c.text.as_str()).collect();
         let several = self.advice.iter().any(|a| !a.as_good.is_empty());
         let equals = if several { ", or statistically indistinguishable from it" } else { "" };
-        say(!self.advice.is_empty(), format!("> recommended{equals}"));
-        say(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
-        say(!bounds.is_empty(), format!("x violates a constraint: {}", bounds.join(", ")));
+        add_line(!self.advice.is_empty(), format!("> recommended{equals}"));
+        add_line(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
+        add_line(!bounds.is_empty(), format!("x violates a constraint: {}", bounds.join(", ")));
         text
     }
 

@@ -8,7 +8,7 @@ use crate::table::{row, table};
 use crate::text::grouped;
 
 /// How many of the rarest (state, fault) pairs are listed.
-const RARE: usize = 5;
+const RAREST_MAX: usize = 5;
 
 /// Renders how the number of (state, fault) pairs grew, the roles that each fault hit, and the
 /// rarest pairs.
@@ -32,16 +32,21 @@ pub fn render(coverage: &Coverage) -> String {
     let label = |state: &str| state.replace("standing still", "paused/stalled");
     let mut rows = vec![[row([""]), roles.map(label).to_vec(), row(["states"])].concat()];
     for (fault, states) in faults {
-        let met = |role: &str| match coverage.pairs.get(&(role.to_string(), fault.to_string())) {
+        let per_thousand = |role: &str| match coverage
+            .pairs
+            .get(&(role.to_string(), fault.to_string()))
+        {
             Some((seeds, _)) => format!("{:.1}", *seeds as f64 * 1000.0 / coverage.seeds as f64),
             None => "-".to_string(),
         };
-        rows.push([row([fault]), roles.map(met).to_vec(), vec![states.to_string()]].concat());
+        rows.push(
+            [row([fault]), roles.map(per_thousand).to_vec(), vec![states.to_string()]].concat(),
+        );
     }
     text.push_str(&table(rows, 4, Some(1)));
     let mut rare: Vec<_> = coverage.pairs.iter().collect();
     rare.sort_by_key(|(_, (seeds, first))| (*seeds, std::cmp::Reverse(*first)));
-    for ((state, fault), (_, first)) in rare.into_iter().take(RARE) {
+    for ((state, fault), (_, first)) in rare.into_iter().take(RAREST_MAX) {
         text.push_str(&format!("    rare: {fault} on {} (seed {first})\n", label(state)));
     }
     text

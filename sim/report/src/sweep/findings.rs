@@ -19,7 +19,7 @@ use super::suite::Suite;
 use super::{github, junit, markdown};
 use crate::terminal::err_raw;
 use kernel::error::Error;
-use kernel::files::{writable, write_atomically};
+use kernel::files::{check_writable, write_atomically};
 use kernel::session::Session;
 
 /// The files that a sweep writes for a CI job, and the one that it reads.
@@ -41,7 +41,7 @@ pub struct Files {
 pub struct Findings {
     files: Files,
     /// Whether several scenarios are swept, so that each failed seed is listed with its scenario.
-    several: bool,
+    has_several_scenarios: bool,
     known: BTreeSet<Kind>,
     root: PathBuf,
     home: &'static str,
@@ -53,11 +53,11 @@ impl Findings {
     /// runs.
     pub fn new(session: &Session, files: &Files, several: bool) -> Result<Findings, Error> {
         let remembered = files.known.as_ref().filter(|_| files.remember);
-        let typed = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
+        let reports = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
         let plain = [(files.failed_seeds.as_ref(), "txt"), (remembered, "jsonl")];
         let mut taken = BTreeSet::new();
-        for (path, ending) in
-            typed.into_iter().chain(plain).filter_map(|(path, e)| Some((path?, e)))
+        for (path, default_extension) in
+            reports.into_iter().chain(plain).filter_map(|(path, e)| Some((path?, e)))
         {
             if !taken.insert(path) {
                 return Err(Error::usage(format!(
@@ -67,16 +67,23 @@ impl Findings {
             }
             // Accept any extension but `.toml`, which is probably a scenario that must not be
             // overwritten.
-            let own = path
+            let extension = path
                 .extension()
                 .and_then(|e| e.to_str())
                 .filter(|e| !e.eq_ignore_ascii_case("toml"));
-            writable(path, own.unwrap_or(ending))?;
+            check_writable(path, extension.unwrap_or(default_extension))?;
         }
         let known = files.known.as_deref().map(kind::read).transpose()?.unwrap_or_default();
         let root = session.root();
         let home = session.registry.home();
-        Ok(Findings { files: files.clone(), several, known, root, home, suites: Vec::new() })
+        Ok(Findings {
+            files: files.clone(),
+            has_several_scenarios: several,
+            known,
+            root,
+            home,
+            suites: Vec::new(),
+        })
     }
 
     /// The known failure kinds.
@@ -112,11 +119,12 @@ impl Findings {
     }
 
     /// Returns the file of a scenario that was given by name or path, if it is in this project.
-    fn scenario_file(&self, asked: &str) -> Option<String> {
-        let folders = ["scenarios", "scenarios/incidents"];
-        let places = folders.map(|folder| format!("{}/{folder}/{asked}.toml", self.home));
-        let own = places.into_iter().find(|place| self.root.join(place).is_file());
-        is_toml(asked).then(|| asked.to_string()).or(own)
+    fn scenario_file(&self, scenario_arg: &str) -> Option<String> {
+        let directories = ["scenarios", "scenarios/incidents"];
+        let candidates =
+            directories.map(|directory| format!("{}/{directory}/{scenario_arg}.toml", self.home));
+        let found = candidates.into_iter().find(|place| self.root.join(place).is_file());
+        is_toml(scenario_arg).then(|| scenario_arg.to_string()).or(found)
     }
 
     /// Writes the requested files.
@@ -127,10 +135,12 @@ impl Findings {
         };
         write(junit, &|| junit::render(&self.suites))?;
         write(markdown, &|| self.suites.iter().map(markdown::render).collect())?;
-        write(failed_seeds, &|| self.suites.iter().map(|s| seeds(s, self.several)).collect())?;
+        write(failed_seeds, &|| {
+            self.suites.iter().map(|s| seeds(s, self.has_several_scenarios)).collect()
+        })?;
         let origins =
             self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.origin.as_ref()?)));
-        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_beside(path, origins))
+        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_sidecar(path, origins))
     }
 }
 
@@ -150,34 +160,37 @@ mod tests {
 
     #[test]
     fn untrusted_text_is_escaped_in_every_format() {
-        let said = "<b>&\"``x`\u{1b}[0m\n::error::100%".to_string();
+        let hostile = "<b>&\"``x`\u{1b}[0m\n::error::100%".to_string();
         let kind = Kind {
-            scenario: said.clone(),
-            class: said.clone(),
-            check: said.clone(),
-            place: said.clone(),
+            scenario: hostile.clone(),
+            class: hostile.clone(),
+            check: hostile.clone(),
+            place: hostile.clone(),
         };
-        let reason = said.clone();
-        let command = said.clone();
+        let reason = hostile.clone();
+        let command = hostile.clone();
         let findings =
             vec![Finding { kind, seeds: vec![4], reason, command, known: false, excused: false }];
-        let name = said.clone();
-        let file = Some(said.clone());
-        let asked = said.clone();
+        let name = hostile.clone();
+        let file = Some(hostile.clone());
+        let asked = hostile.clone();
         let suite = Suite {
             name,
             file,
-            asked,
+            seeds_and_options: asked,
             origin: None,
             warning: None,
             verdict: "FAIL",
             passed: 1,
             seconds: 0.0,
             findings,
-            whole: None,
+            sweep_failure: None,
         };
-        let told = github::annotations(&suite);
-        assert!(told.lines().count() == 1 && told.ends_with("%0A::error::100%25\n"), "{told}");
+        let annotations = github::annotations(&suite);
+        assert!(
+            annotations.lines().count() == 1 && annotations.ends_with("%0A::error::100%25\n"),
+            "{annotations}"
+        );
         assert!(markdown::render(&suite).contains("``` <b>&\"``x` [0m ::error::100% ```"));
         assert_eq!(markdown::render(&suite).matches("``` <b>").count(), 5);
         let xml = junit::render(&[suite]);

@@ -13,9 +13,10 @@ pub fn annotations(suite: &Suite) -> String {
         format!("::{level} {file}title={title}::{}\n", data(text))
     };
     let finding = |f: &Finding| {
-        let text = format!("{}\n{}\n{}", f.line(), f.named(), f.command);
+        let text = format!("{}\n{}\n{}", f.short_reason(), f.seed_list(), f.command);
         line(if f.excused { "notice" } else { "error" }, &f.title(), &text)
     };
-    let whole = suite.whole.iter().map(|why| line("error", suite.verdict, why.trim_end()));
-    suite.findings.iter().take(KINDS_MAX).map(finding).chain(whole).collect()
+    let sweep_failure =
+        suite.sweep_failure.iter().map(|why| line("error", suite.verdict, why.trim_end()));
+    suite.findings.iter().take(KINDS_MAX).map(finding).chain(sweep_failure).collect()
 }

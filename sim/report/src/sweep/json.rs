@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use kernel::kept::Replayed;
 use kernel::origin::Origin;
 use kernel::outcome::{FaultTally, exit};
 use kernel::result::Checked;
+use kernel::saved_plans::Replayed;
 use kernel::sweep::coverage::Coverage;
 use kernel::sweep::{SweepResult, Tally};
 use serde::Serialize;
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct SummaryLine<'a> {
     summary: Summary<'a>,
 }
 
@@ -31,9 +31,9 @@ struct Summary<'a> {
     kinds: Vec<FailureKind<'a>>,
     sometimes: Vec<Sometimes<'a>>,
     faults: Vec<FaultTally>,
-    idle: Vec<Idle<'a>>,
+    idle: Vec<IneffectiveFaults<'a>>,
     measures: BTreeMap<&'a str, Metric<'a>>,
-    coverage: Option<Covered<'a>>,
+    coverage: Option<CoverageJson<'a>>,
     kept: &'a [Replayed],
     origin: Option<&'a Origin>,
     other_build: bool,
@@ -63,7 +63,7 @@ struct Sometimes<'a> {
 }
 
 #[derive(Serialize)]
-struct Idle<'a> {
+struct IneffectiveFaults<'a> {
     kind: &'a str,
     why: &'a str,
     count: u64,
@@ -78,7 +78,7 @@ struct Metric<'a> {
 }
 
 #[derive(Serialize)]
-struct Covered<'a> {
+struct CoverageJson<'a> {
     seeds: u64,
     growth: &'a [(u64, usize)],
     pairs: Vec<CoveredPair<'a>>,
@@ -106,8 +106,8 @@ pub fn summary_json(result: &SweepResult) -> String {
         fired,
         effects,
     });
-    let idle = tally.idle.iter().flat_map(|(kind, reasons)| {
-        reasons.iter().map(move |(why, &count)| Idle { kind, why, count })
+    let idle = tally.idle_faults.iter().flat_map(|(kind, reasons)| {
+        reasons.iter().map(move |(why, &count)| IneffectiveFaults { kind, why, count })
     });
     let summary = Summary {
         scenario: &result.scenario.name,
@@ -118,7 +118,7 @@ pub fn summary_json(result: &SweepResult) -> String {
         vacuous: tally.vacuous,
         unknown: tally.unknown.seeds,
         flaky: tally.flaky,
-        again: tally.again,
+        again: tally.reruns,
         branches: tally.branches.0,
         checked: &tally.checked,
         kinds: kinds(tally),
@@ -126,21 +126,24 @@ pub fn summary_json(result: &SweepResult) -> String {
         faults: faults.collect(),
         idle: idle.collect(),
         measures: tally
-            .measure_names()
+            .metric_names()
             .filter_map(|name| Some((name, metric(tally, name)?)))
             .collect(),
         coverage: covered(&tally.coverage),
-        kept: &result.kept,
+        kept: &result.replayed_plans,
         origin: result.origin.as_ref(),
         other_build: result.other_build.is_some(),
-        differs: result.other_build.as_ref().map_or(Some(&[]), |other| other.differs.as_deref()),
-        upper_bound_95: tally.upper_bound(),
+        differs: result
+            .other_build
+            .as_ref()
+            .map_or(Some(&[]), |other| other.changed_tables.as_deref()),
+        upper_bound_95: tally.failure_rate_bound(),
         seconds: result.elapsed.as_secs_f64(),
         cut_short: tally.cut_short,
         interrupted: result.exit_code() == exit::INTERRUPTED,
         exit: result.exit_code(),
     };
-    kernel::json::line(&Line { summary })
+    kernel::json::line(&SummaryLine { summary })
 }
 
 fn kinds(tally: &Tally) -> Vec<FailureKind<'_>> {
@@ -156,7 +159,7 @@ fn kinds(tally: &Tally) -> Vec<FailureKind<'_>> {
 }
 
 fn metric<'a>(tally: &'a Tally, name: &str) -> Option<Metric<'a>> {
-    let spread = tally.measure(name)?;
+    let spread = tally.metric(name)?;
     Some(Metric {
         unit: spread.unit,
         p50: spread.p50,
@@ -165,14 +168,14 @@ fn metric<'a>(tally: &'a Tally, name: &str) -> Option<Metric<'a>> {
     })
 }
 
-fn covered(coverage: &Coverage) -> Option<Covered<'_>> {
+fn covered(coverage: &Coverage) -> Option<CoverageJson<'_>> {
     let pairs = coverage.pairs.iter().map(|((state, fault), &(seeds, first_seed))| CoveredPair {
         state,
         fault,
         seeds,
         first_seed,
     });
-    (coverage.seeds > 0).then(|| Covered {
+    (coverage.seeds > 0).then(|| CoverageJson {
         seeds: coverage.seeds,
         growth: &coverage.growth,
         pairs: pairs.collect(),

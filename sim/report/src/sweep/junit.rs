@@ -3,7 +3,7 @@
 use kernel::origin::Origin;
 
 use super::suite::{Finding, REASON_MAX, Suite};
-use crate::table::short;
+use crate::table::truncated;
 use crate::text::grouped;
 
 /// Escapes text for XML 1.0. Control characters that it cannot represent become spaces.
@@ -32,26 +32,27 @@ pub fn render(suites: &[Suite]) -> String {
         };
         let finding = |f: &Finding| {
             let class = xml(&f.kind.class);
-            let reason = xml(&f.line());
-            let more = xml(&format!("{}\n{}\n{}", f.title(), f.named(), f.command));
+            let reason = xml(&f.short_reason());
+            let more = xml(&format!("{}\n{}\n{}", f.title(), f.seed_list(), f.command));
             let inside = match f.excused {
                 true => format!("<skipped message=\"seen before: {reason}\">{more}</skipped>"),
                 false => format!("<failure type=\"{class}\" message=\"{reason}\">{more}</failure>"),
             };
             case(&format!("{}: {}", f.kind.check, f.kind.place), inside)
         };
-        let passed = xml(&format!("{}: {} did not fail", suite.asked, grouped(suite.passed)));
-        let whole = suite.whole.as_deref().map_or(String::new(), |why| {
+        let passed =
+            xml(&format!("{}: {} did not fail", suite.seeds_and_options, grouped(suite.passed)));
+        let sweep_failure = suite.sweep_failure.as_deref().map_or(String::new(), |why| {
             format!(
                 "<failure type=\"sweep\" message=\"{}\">{}</failure>",
-                xml(&short(why, REASON_MAX)),
+                xml(&truncated(why, REASON_MAX)),
                 xml(why)
             )
         });
         let skipped = suite.findings.iter().filter(|f| f.excused).count();
         let tests = suite.findings.len() + 1;
         let seconds = suite.seconds;
-        let failures = tests - 1 - skipped + usize::from(suite.whole.is_some());
+        let failures = tests - 1 - skipped + usize::from(suite.sweep_failure.is_some());
         text.push_str(&format!(
             "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" \
              skipped=\"{skipped}\" time=\"{seconds:.3}\">\n"
@@ -62,7 +63,10 @@ pub fn render(suites: &[Suite]) -> String {
             .warning
             .as_deref()
             .map_or(String::new(), |warning| format!("<system-err>{}</system-err>", xml(warning)));
-        text.push_str(&case("sweep", format!("{whole}<system-out>{passed}</system-out>{warning}")));
+        text.push_str(&case(
+            "sweep",
+            format!("{sweep_failure}<system-out>{passed}</system-out>{warning}"),
+        ));
         text.push_str("  </testsuite>\n");
     }
     text + "</testsuites>\n"

@@ -17,22 +17,27 @@ pub fn render(suite: &Suite) -> String {
     let failed: usize = suite.findings.iter().map(|f| f.seeds.len()).sum();
     let all = grouped(suite.passed + failed as u64);
     let name = code(&suite.name);
-    let asked = code(&suite.asked);
+    let seed_args = code(&suite.seeds_and_options);
     let failed = grouped(failed as u64);
     let origin = suite.origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
-    let mut text =
-        format!("## {name}: {}\n\n{asked}: {failed} of {all} failed.{origin}\n\n", suite.verdict);
+    let mut text = format!(
+        "## {name}: {}\n\n{seed_args}: {failed} of {all} failed.{origin}\n\n",
+        suite.verdict
+    );
     for f in suite.findings.iter().take(KINDS_MAX) {
         let title = code(&f.title());
-        let reason = code(&f.line());
+        let reason = code(&f.short_reason());
         let command = code(&f.command);
-        text.push_str(&format!("- **{title}** in {}\\\n  {reason}\\\n  {command}\n", f.named()));
+        text.push_str(&format!(
+            "- **{title}** in {}\\\n  {reason}\\\n  {command}\n",
+            f.seed_list()
+        ));
     }
     if suite.findings.len() > KINDS_MAX {
         let more = host::human::counted(suite.findings.len() - KINDS_MAX, "more kinds");
         text.push_str(&format!("- and {more} of failure\n"));
     }
-    let whole = suite.whole.iter().chain(&suite.warning).flat_map(|why| why.lines());
-    text.extend(whole.map(|line| format!("- {}\n", code(line.trim()))));
+    let notes = suite.sweep_failure.iter().chain(&suite.warning).flat_map(|why| why.lines());
+    text.extend(notes.map(|line| format!("- {}\n", code(line.trim()))));
     if text.ends_with("\n\n") { text } else { text + "\n" }
 }

@@ -4,15 +4,15 @@ use kernel::origin::Origin;
 use kernel::outcome::exit;
 use kernel::sweep::SweepResult;
 use kernel::sweep::kind::Kind;
-use kernel::sweep::tally::Kindred;
+use kernel::sweep::tally::KindFailures;
 
 use super::summary::Summary;
-use crate::table::short;
+use crate::table::truncated;
 use crate::terminal::Paint;
 use crate::text::grouped;
 
 /// The maximum number of seeds listed per failure kind.
-const NAMED_MAX: usize = 10;
+const LISTED_SEEDS_MAX: usize = 10;
 /// The maximum number of failure kinds reported. GitHub limits a step summary to 1 MiB.
 pub const KINDS_MAX: usize = 100;
 /// The maximum length of a failure message, in characters.
@@ -36,7 +36,7 @@ pub struct Suite {
     /// The scenario's file, if it is in this project.
     pub file: Option<String>,
     /// The seeds that were swept, and the options that modified the scenario.
-    pub asked: String,
+    pub seeds_and_options: String,
     /// The build that ran the seeds.
     pub origin: Option<Origin>,
     /// A warning that seeds which were recorded as failing have now passed.
@@ -46,7 +46,7 @@ pub struct Suite {
     pub seconds: f64,
     pub findings: Vec<Finding>,
     /// Why the sweep fails apart from its failed seeds, if it does.
-    pub whole: Option<String>,
+    pub sweep_failure: Option<String>,
 }
 
 impl Finding {
@@ -55,16 +55,19 @@ impl Finding {
         format!("{} ({}{seen})", self.kind.check, self.kind.class)
     }
 
-    pub fn line(&self) -> String {
-        short(&self.reason, REASON_MAX)
+    pub fn short_reason(&self) -> String {
+        truncated(&self.reason, REASON_MAX)
     }
 
     /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
-    pub fn named(&self) -> String {
-        let seeds: Vec<String> = self.seeds.iter().take(NAMED_MAX).map(u64::to_string).collect();
+    pub fn seed_list(&self) -> String {
+        let seeds: Vec<String> =
+            self.seeds.iter().take(LISTED_SEEDS_MAX).map(u64::to_string).collect();
         match self.seeds.len() {
             1 => format!("seed {}", seeds[0]),
-            n if n > NAMED_MAX => format!("{} seeds: {}, ...", grouped(n as u64), seeds.join(", ")),
+            n if n > LISTED_SEEDS_MAX => {
+                format!("{} seeds: {}, ...", grouped(n as u64), seeds.join(", "))
+            }
             n => format!("{n} seeds: {}", seeds.join(", ")),
         }
     }
@@ -74,13 +77,13 @@ impl Suite {
     pub fn new(result: &SweepResult, file: Option<String>) -> Suite {
         let summary = Summary(result);
         let tally = &result.tally;
-        let finding = |(kind, alike): (&Kind, &Kindred)| {
+        let finding = |(kind, group): (&Kind, &KindFailures)| {
             let known = tally.known.contains(kind);
             Finding {
                 kind: kind.clone(),
-                seeds: alike.seeds.clone(),
-                reason: alike.first.text.clone(),
-                command: summary.again_elsewhere(&alike.first.failed),
+                seeds: group.seeds.clone(),
+                reason: group.first.text.clone(),
+                command: summary.portable_rerun_command(&group.first.failed),
                 known,
                 excused: known && tally.new_only,
             }
@@ -90,14 +93,18 @@ impl Suite {
         Suite {
             name: result.scenario.name.clone(),
             file,
-            asked: format!("seeds {}{}", result.seeds, result.spec.changes.typed()),
+            seeds_and_options: format!(
+                "seeds {}{}",
+                result.seeds,
+                result.spec.changes.shell_arguments()
+            ),
             origin: result.origin.clone(),
             warning: result.warning.clone(),
-            verdict: summary.judgement().1,
+            verdict: summary.verdict_label().1,
             passed: tally.passed(),
             seconds: result.elapsed.as_secs_f64(),
             findings,
-            whole: (result.exit_code_without_seeds() != exit::OK)
+            sweep_failure: (result.exit_code_without_seeds() != exit::OK)
                 .then(|| summary.reasons(Paint::Off)),
         }
     }

@@ -7,14 +7,16 @@ use std::ops::Deref;
 
 use host::text::quoted;
 use kernel::outcome::{Verdict, exit};
-use kernel::sweep::tally::{Acts, Failed, Inconclusive, Kindred, Reached, Spread};
+use kernel::sweep::tally::{
+    FailedSeed, FaultCounts, Inconclusive, KindFailures, MetricSummary, ReachCounts,
+};
 use kernel::sweep::{Gap, SweepResult};
 
-use super::{coverage, kept};
+use super::{coverage, saved_plans};
 use crate::glossary::{head, heads};
 use crate::html::Tone;
-use crate::run::idle::reasons_of;
-use crate::run::page::{asked_for, quoting};
+use crate::run::idle::format_reasons;
+use crate::run::text::{labelled, listed_metrics};
 use crate::table::{row, table};
 use crate::terminal::Paint;
 use crate::text::{counted, grouped, quantity};
@@ -36,7 +38,7 @@ impl Summary<'_> {
     pub fn render(&self) -> String {
         let seconds = self.elapsed.as_secs_f64();
         let paint = Paint::stdout();
-        let verdict = match self.judgement() {
+        let verdict = match self.verdict_label() {
             (Tone::Good, word) => paint.good(word),
             (Tone::Warn, word) => paint.warn(word),
             (Tone::Bad, word) => paint.bad(word),
@@ -45,28 +47,28 @@ impl Summary<'_> {
         let seeds = &self.seeds;
         let done = grouped(self.tally.seeds);
         let all = grouped(seeds.count());
-        let again =
+        let resume_hint =
             if self.exit_code() == exit::INTERRUPTED { "; run it again to resume" } else { "" };
-        let typed = self.spec.changes.typed();
+        let change_args = self.spec.changes.shell_arguments();
         let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
-            "{name}   seeds {seeds}  {typed}  {done} of {all} in {seconds:.1} s   {verdict}{again}\n\n\
+            "{name}   seeds {seeds}  {change_args}  {done} of {all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
              {}{}{origin}  results    {}\n\n",
-            kept::render(&self.kept, paint),
+            saved_plans::render(&self.replayed_plans, paint),
             self.body(paint),
             self.results.display()
         )
     }
 
     /// The sweep's verdict.
-    pub fn judgement(&self) -> (Tone, &'static str) {
+    pub fn verdict_label(&self) -> (Tone, &'static str) {
         match self.exit_code() {
             exit::OK if self.scenario.shows.is_some() => (Tone::Good, "SHOWN"),
             exit::OK => (Tone::Good, "PASS"),
-            exit::NOT_SHOWN if self.tally.share_reached(&self.scenario) == Some(false) => {
+            exit::NOT_SHOWN if self.tally.symptoms_shown(&self.scenario) == Some(false) => {
                 (Tone::Bad, "NOT SHOWN")
             }
-            exit::LIMIT if self.tally.too_few(&self.scenario) => (Tone::Bad, "OUT OF TIME"),
+            exit::LIMIT if self.tally.too_few_seeds(&self.scenario) => (Tone::Bad, "OUT OF TIME"),
             exit::VACUOUS => (Tone::Bad, "NOT TESTED"),
             exit::INTERRUPTED => (Tone::Warn, "INTERRUPTED"),
             _ => (Tone::Bad, "FAIL"),
@@ -74,27 +76,30 @@ impl Summary<'_> {
     }
 
     /// Returns the command that reproduces a failure.
-    pub fn again(&self, failed: &Failed) -> String {
-        self.command(if failed.what == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
+    pub fn rerun_command(&self, failed: &FailedSeed) -> String {
+        self.command(if failed.class == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
     }
 
     /// Returns the rerun command for a report that may be read later with another build: it names
     /// the build that recorded the failure.
-    pub fn again_elsewhere(&self, failed: &Failed) -> String {
-        let again = self.again(failed);
-        match self.origin.as_ref().filter(|_| failed.what != Verdict::Flaky.word()) {
-            Some(origin) => format!("{again} --recorded-by {}", origin.token()),
-            None => again,
+    pub fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
+        let command = self.rerun_command(failed);
+        match self.origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
+            Some(origin) => format!("{command} --recorded-by {}", origin.token()),
+            None => command,
         }
     }
 
     /// Returns the command line that applies the subcommand `verb` to the failed run.
-    pub fn command(&self, verb: &str, failed: &Failed) -> String {
+    pub fn command(&self, verb: &str, failed: &FailedSeed) -> String {
         let program = self.program;
-        let asked = quoted(&self.spec.scenario);
+        let scenario_arg = quoted(&self.spec.scenario);
         let seed = failed.seed;
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
-        format!("{program} {verb} {asked} --seed {seed}{}{branch}", self.spec.changes.typed())
+        format!(
+            "{program} {verb} {scenario_arg} --seed {seed}{}{branch}",
+            self.spec.changes.shell_arguments()
+        )
     }
 
     /// A line for each gap in merged results.
@@ -133,7 +138,7 @@ impl Summary<'_> {
             sometimes,
             self.faults(paint),
             coverage::render(&self.tally.coverage),
-            self.measures(),
+            self.metrics(),
         ];
         let mut text: String =
             parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
@@ -146,16 +151,18 @@ impl Summary<'_> {
         let notes = self.notes().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
-        let harmless =
-            self.tally.harmless(&self.scenario).then(|| "  no fault had an effect\n".to_string());
+        let harmless = self
+            .tally
+            .faults_had_no_effect(&self.scenario)
+            .then(|| "  no fault had an effect\n".to_string());
         let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
-        let kept = kept::render(&self.kept, Paint::Off);
+        let kept = saved_plans::render(&self.replayed_plans, Paint::Off);
         let kept =
             kept.lines().filter(|line| line.contains("fails")).map(|line| format!("{line}\n"));
         notes
             .chain(unreached)
             .chain(harmless)
-            .chain(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)))
+            .chain(self.tally.mistake.iter().map(|text| labelled("mistake in the test", text)))
             .chain(ended)
             .chain(kept)
             .chain([self.verdict(paint)])
@@ -164,7 +171,8 @@ impl Summary<'_> {
 
     fn failures(&self, paint: Paint) -> String {
         let failures = &self.tally.failures;
-        let rows = failures.iter().map(|f| row([&f.what, &f.check, &self.again(f)])).collect();
+        let rows =
+            failures.iter().map(|f| row([&f.class, &f.check, &self.rerun_command(f)])).collect();
         let lines = if failures.is_empty() { String::new() } else { table(rows, 0, None) };
         let head = paint.bad("FAIL");
         let mut text = String::new();
@@ -177,31 +185,34 @@ impl Summary<'_> {
         let known = self.tally.kinds.iter().filter(|(kind, _)| self.tally.known.contains(kind));
         let mut more = self.tally.failed - failures.len() as u64;
         let mut seen = String::new();
-        for (kind, Kindred { seeds, first, .. }) in known {
+        for (kind, KindFailures { seeds, first, .. }) in known {
             let count = seeds.len() as u64;
-            let again = self.again(&first.failed);
+            let command = self.rerun_command(&first.failed);
             more -= if self.tally.new_only { count } else { 0 };
             let head = paint.warn("seen before");
             let count = counted(count, "seeds");
-            seen.push_str(&format!("  {head}, {count}  {}  {}  {again}\n", kind.class, kind.check));
+            seen.push_str(&format!(
+                "  {head}, {count}  {}  {}  {command}\n",
+                kind.class, kind.check
+            ));
         }
         if more > 0 {
             text.push_str(&format!("  and {} more; see the results file\n", grouped(more)));
         }
-        for Kindred { seeds, first, .. } in self.tally.kinds.values() {
-            if first.failed.has_story() {
+        for KindFailures { seeds, first, .. } in self.tally.kinds.values() {
+            if first.failed.has_timeline() {
                 let label =
                     format!("{}, first is seed {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
-                text.push_str(&quoting(&label, &first.text));
+                text.push_str(&labelled(&label, &first.text));
             }
         }
-        text.extend(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)));
+        text.extend(self.tally.mistake.iter().map(|text| labelled("mistake in the test", text)));
         text + &seen
     }
 
     fn sometimes(&self, paint: Paint) -> String {
         let unreached = self.tally.unreached(&self.scenario);
-        let told = |(name, r): (&String, &Reached)| {
+        let to_row = |(name, r): (&String, &ReachCounts)| {
             let count = match r.count {
                 0 if unreached.contains(&name.as_str()) => paint.bad("never: this fails the sweep"),
                 0 => "never".to_string(),
@@ -209,16 +220,16 @@ impl Summary<'_> {
             };
             row([name, &count])
         };
-        let rows: Vec<Vec<String>> = self.tally.sometimes.iter().map(told).collect();
+        let rows: Vec<Vec<String>> = self.tally.sometimes.iter().map(to_row).collect();
         section(const { head("sometimes") }, None, rows)
     }
 
     fn faults(&self, paint: Paint) -> String {
-        let told = |(kind, acts): (&String, &Acts)| {
-            let [drawn, fired, effects] = acts.map(grouped);
+        let to_row = |(kind, counts): (&String, &FaultCounts)| {
+            let [drawn, fired, effects] = counts.map(grouped);
             row([kind, &drawn, &fired, &effects])
         };
-        let rows: Vec<Vec<String>> = self.tally.faults.iter().map(told).collect();
+        let rows: Vec<Vec<String>> = self.tally.faults.iter().map(to_row).collect();
         let idle =
             self.tally.faults.iter().filter(|(_, [drawn, _, effects])| *drawn > 0 && *effects == 0);
         let idle = idle.map(|(kind, [drawn, fired, _])| {
@@ -228,13 +239,13 @@ impl Summary<'_> {
                 0 => format!("{kind} was planned {} and never fired", times(*drawn)),
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
             };
-            let reasons = self.tally.idle.get(kind).into_iter().flatten();
-            let why = reasons_of(reasons.map(|(why, count)| (why.as_str(), *count)));
+            let reasons = self.tally.idle_faults.get(kind).into_iter().flatten();
+            let why = format_reasons(reasons.map(|(why, count)| (why.as_str(), *count)));
             let text = if why.is_empty() { what } else { format!("{what}: {why}") };
             format!("  {}\n", paint.warn(&text))
         });
         let idle: String = idle.collect();
-        let harmless = match self.tally.harmless(&self.scenario) {
+        let harmless = match self.tally.faults_had_no_effect(&self.scenario) {
             true => {
                 let text = "no fault had an effect in any seed: this fails the sweep";
                 format!("  {}\n", paint.bad(text))
@@ -249,16 +260,17 @@ impl Summary<'_> {
             + &harmless
     }
 
-    fn measures(&self) -> String {
-        let told = |name: &str| {
-            let Spread { p50, max, unit, seeds, seeds_nonzero, .. } = self.tally.measure(name)?;
+    fn metrics(&self) -> String {
+        let to_row = |name: &str| {
+            let MetricSummary { p50, max, unit, seeds, seeds_nonzero, .. } =
+                self.tally.metric(name)?;
             let seen = seeds_nonzero.map_or(String::new(), |n| {
                 format!("{} of {}", grouped(n as u64), grouped(seeds as u64))
             });
             Some(row([name, &quantity(p50, unit), &quantity(max, unit), &seen]))
         };
         let rows: Vec<Vec<String>> =
-            asked_for(&self.scenario).into_iter().filter_map(told).collect();
+            listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
         section(
             const { head("metrics") },
             Some(row(const { heads(["", "p50", "max", "nonzero seeds"]) })),
@@ -277,7 +289,7 @@ impl Summary<'_> {
                 "out of time: the limit ci.seconds = {limit} was reached after {done} of \
                      {all} seeds"
             );
-            let rest = match t.too_few(&self.scenario) {
+            let rest = match t.too_few_seeds(&self.scenario) {
                 true => format!(", but ci.seeds requires {}", grouped(self.scenario.ci.seeds)),
                 false => String::new(),
             };
@@ -289,7 +301,7 @@ impl Summary<'_> {
             let seeds = grouped(t.seeds);
             text.push_str(&format!(
                 "  shown by {shown} of {seeds} seeds; required: {wanted}{}\n",
-                self.unshown()
+                self.seeds_not_shown()
             ));
         }
         if t.branches.0 > 0 {
@@ -303,7 +315,7 @@ impl Summary<'_> {
         text.push_str(&self.checked());
         let failed = grouped(t.failed);
         let seeds = grouped(t.seeds);
-        match t.upper_bound() {
+        match t.failure_rate_bound() {
             Some(bound) => {
                 let rate = format!("failure rate below {}", host::human::percent(bound));
                 text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
@@ -317,26 +329,31 @@ impl Summary<'_> {
     /// for the first of each.
     fn inconclusive(&self, paint: Paint) -> String {
         let t = &self.tally;
-        let told = |verdict: Verdict, seeds: &Inconclusive, most, are_too_many: bool| {
+        let describe = |verdict: Verdict, seeds: &Inconclusive, limit, are_too_many: bool| {
             let Some(first) = seeds.first.first() else { return String::new() };
-            let share = seeds.seeds as f64 * 100.0 / t.seeds as f64;
+            let percentage = seeds.seeds as f64 * 100.0 / t.seeds as f64;
             let named: Vec<String> = seeds.first.iter().map(u64::to_string).collect();
             let more = if seeds.seeds as usize > named.len() { ", ..." } else { "" };
             let text = format!(
-                "{}: {} of {} seeds ({share:.1}%, limit {}): {}{more}",
+                "{}: {} of {} seeds ({percentage:.1}%, limit {}): {}{more}",
                 verdict.word(),
                 grouped(seeds.seeds),
                 grouped(t.seeds),
-                host::unit::show_ratio(most),
+                host::unit::show_ratio(limit),
                 named.join(", ")
             );
-            let reason = seeds.reason.iter().map(|why| quoting(&format!("seed {first}"), why));
+            let reason = seeds.reason.iter().map(|why| labelled(&format!("seed {first}"), why));
             let text = if are_too_many { paint.bad(&text) } else { text };
             format!("  {text}\n{}", reason.collect::<String>())
         };
-        told(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.undecided_too_often())
-            + &told(Verdict::Vacuous, &t.starved, t.tolerance.vacuous_max, t.starved_too_often())
-            + if t.starved.seeds > 0 && t.passed() + t.failed == 0 {
+        describe(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.too_many_unknown())
+            + &describe(
+                Verdict::Vacuous,
+                &t.low_activity,
+                t.tolerance.vacuous_max,
+                t.too_many_vacuous(),
+            )
+            + if t.low_activity.seeds > 0 && t.passed() + t.failed == 0 {
                 "  no seed tested anything\n"
             } else {
                 ""
@@ -357,8 +374,8 @@ impl Summary<'_> {
     }
 
     /// Lists the first seeds that did not show the scenario's symptoms.
-    fn unshown(&self) -> String {
-        let seeds: Vec<String> = self.tally.unshown.iter().map(u64::to_string).collect();
+    fn seeds_not_shown(&self) -> String {
+        let seeds: Vec<String> = self.tally.not_shown.iter().map(u64::to_string).collect();
         let more = (self.tally.seeds - self.tally.shown) as usize - seeds.len();
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         match seeds.is_empty() {

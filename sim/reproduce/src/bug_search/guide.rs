@@ -21,7 +21,7 @@ pub(super) struct Guide {
 impl Guide {
     /// Records the (node state, fault) pairs that a run covered. `seed` is `None` if the run was a
     /// branch.
-    pub fn learn(&mut self, seed: Option<u64>, pairs: BTreeMap<Pair, Time>) {
+    pub fn record(&mut self, seed: Option<u64>, pairs: BTreeMap<Pair, Time>) {
         let new =
             pairs.into_iter().filter_map(|(pair, at)| self.reached.insert(pair).then_some(at));
         self.next = seed.zip(new.max().map(|at| Branch { at: at + 1, number: 1 }));
@@ -38,11 +38,11 @@ mod tests {
             all.iter().map(|(state, at)| ((state.to_string(), "crash".to_string()), *at)).collect()
         };
         let mut guide = Guide::default();
-        guide.learn(None, pairs(&[("leader", 5)]));
+        guide.record(None, pairs(&[("leader", 5)]));
         assert_eq!(guide.next, None);
-        guide.learn(Some(7), pairs(&[("down", 3), ("follower", 8), ("leader", 9)]));
+        guide.record(Some(7), pairs(&[("down", 3), ("follower", 8), ("leader", 9)]));
         assert_eq!(guide.next, Some((7, Branch { at: 9, number: 1 })));
-        guide.learn(Some(8), pairs(&[("down", 3)]));
+        guide.record(Some(8), pairs(&[("down", 3)]));
         assert_eq!(guide.next, None);
     }
 }

@@ -8,8 +8,8 @@ use super::result::{BugResult, SearchResult};
 use super::target::Skipped;
 
 #[derive(Serialize)]
-struct Object<'a> {
-    plants: Vec<Bug<'a>>,
+struct SearchJson<'a> {
+    plants: Vec<BugJson<'a>>,
     left_out: &'a [Skipped],
     ranges: u64,
     seeds: [u64; 2],
@@ -18,7 +18,7 @@ struct Object<'a> {
 }
 
 #[derive(Serialize)]
-struct Bug<'a> {
+struct BugJson<'a> {
     plant: &'a str,
     /// The fraction of ranges in which the bug was caught.
     caught: f64,
@@ -34,7 +34,7 @@ struct Bug<'a> {
 
 /// Renders the output of `plants --format json`.
 pub fn json(result: &SearchResult) -> String {
-    kernel::json::line(&Object {
+    kernel::json::line(&SearchJson {
         plants: result.bugs.iter().map(bug).collect(),
         left_out: &result.skipped,
         ranges: RANGES,
@@ -44,8 +44,8 @@ pub fn json(result: &SearchResult) -> String {
     })
 }
 
-fn bug(result: &BugResult) -> Bug<'_> {
-    Bug {
+fn bug(result: &BugResult) -> BugJson<'_> {
+    BugJson {
         plant: result.name,
         caught: result.caught as f64 / result.ranges as f64,
         check: result.check.as_deref(),

@@ -38,64 +38,69 @@ pub(super) fn search_range(
     range: u64,
     seeds: Range<u64>,
     stop: &dyn Fn() -> bool,
-    caught_by: &mut dyn FnMut(u64) -> Result<Option<Catch>, Error>,
+    run_seed: &mut dyn FnMut(u64) -> Result<Option<Catch>, Error>,
 ) -> Result<Option<RangeResult>, Error> {
     let started = Instant::now();
-    let mut run = 0;
+    let mut seeds_run = 0;
     let mut caught = None;
     for seed in seeds {
         if stop() {
             return Ok(None);
         }
-        run += 1;
-        caught = caught_by(seed)?;
+        seeds_run += 1;
+        caught = run_seed(seed)?;
         if caught.is_some() {
             break;
         }
     }
-    Ok(Some(RangeResult { range, seeds: run, caught, wall: started.elapsed() }))
+    Ok(Some(RangeResult { range, seeds: seeds_run, caught, wall: started.elapsed() }))
 }
 
 /// The number of seeds or the CPU time until a bug was caught, or a lower bound if it was not.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Wait<T> {
+pub(super) enum WaitingTime<T> {
     /// The bug was caught after this long.
     Caught(T),
     /// The bug was still not caught after this long: a lower bound.
-    Above(T),
+    Censored(T),
 }
 
-impl<T: Copy> Wait<T> {
+impl<T: Copy> WaitingTime<T> {
     /// Returns `spent` as a waiting time, censored if the range did not catch the bug.
-    pub fn of(result: &RangeResult, spent: T) -> Wait<T> {
-        if result.caught.is_some() { Wait::Caught(spent) } else { Wait::Above(spent) }
+    pub fn new(result: &RangeResult, spent: T) -> WaitingTime<T> {
+        if result.caught.is_some() {
+            WaitingTime::Caught(spent)
+        } else {
+            WaitingTime::Censored(spent)
+        }
     }
 
     /// The value, unless it is censored.
     pub fn known(self) -> Option<T> {
         match self {
-            Wait::Caught(value) => Some(value),
-            Wait::Above(_) => None,
+            WaitingTime::Caught(value) => Some(value),
+            WaitingTime::Censored(_) => None,
         }
     }
 
     /// Formats the value; a censored one as `> VALUE`.
     pub fn show(self, text: impl Fn(T) -> String) -> String {
         match self {
-            Wait::Caught(value) => text(value),
-            Wait::Above(value) => format!("> {}", text(value)),
+            WaitingTime::Caught(value) => text(value),
+            WaitingTime::Censored(value) => format!("> {}", text(value)),
         }
     }
 
     /// Sorts by value, with censored times after all others.
     pub fn sorted(
-        mut all: Vec<Wait<T>>,
+        mut all: Vec<WaitingTime<T>>,
         by: impl Fn(&T, &T) -> std::cmp::Ordering,
-    ) -> Vec<Wait<T>> {
+    ) -> Vec<WaitingTime<T>> {
         all.sort_by(|a, b| match (a, b) {
-            (Wait::Caught(a), Wait::Caught(b)) | (Wait::Above(a), Wait::Above(b)) => by(a, b),
-            (Wait::Caught(_), Wait::Above(_)) => std::cmp::Ordering::Less,
-            (Wait::Above(_), Wait::Caught(_)) => std::cmp::Ordering::Greater,
+            (WaitingTime::Caught(a), WaitingTime::Caught(b))
+            | (WaitingTime::Censored(a), WaitingTime::Censored(b)) => by(a, b),
+            (WaitingTime::Caught(_), WaitingTime::Censored(_)) => std::cmp::Ordering::Less,
+            (WaitingTime::Censored(_), WaitingTime::Caught(_)) => std::cmp::Ordering::Greater,
         });
         all
     }
@@ -123,18 +128,18 @@ mod tests {
     }
 
     fn results(lengths: &[(u64, bool)]) -> Vec<RangeResult> {
-        let of = |(range, (seeds, caught)): (usize, &(u64, bool))| RangeResult {
+        let to_result = |(range, (seeds, caught)): (usize, &(u64, bool))| RangeResult {
             range: range as u64,
             seeds: *seeds,
             caught: caught.then(|| catch(0)),
             wall: Duration::from_millis(*seeds),
         };
-        lengths.iter().enumerate().map(of).collect()
+        lengths.iter().enumerate().map(to_result).collect()
     }
 
     fn quantiles(lengths: &[(u64, bool)]) -> [Option<u64>; 2] {
-        let all = results(lengths).iter().map(|h| Wait::of(h, h.seeds)).collect();
-        let all = Wait::sorted(all, u64::cmp);
+        let all = results(lengths).iter().map(|h| WaitingTime::new(h, h.seeds)).collect();
+        let all = WaitingTime::sorted(all, u64::cmp);
         [50, 95].map(|percent| quantile(&all, percent).and_then(|wait| wait.known()))
     }
 
@@ -149,24 +154,24 @@ mod tests {
         assert_eq!(quantiles(&all), [Some(500), None]);
         // A short range without a catch must not count as a quick catch.
         assert_eq!(quantiles(&[(2, false), (2, false), (7, true)]), [None, None]);
-        let above = Wait::Above(500).show(grouped);
-        assert_eq!((above.as_str(), Wait::Caught(7).show(grouped).as_str()), ("> 500", "7"));
+        let above = WaitingTime::Censored(500).show(grouped);
+        assert_eq!((above.as_str(), WaitingTime::Caught(7).show(grouped).as_str()), ("> 500", "7"));
     }
 
     #[test]
     fn unrunnable_seed_is_an_error_and_not_a_miss() {
-        let go_on = || false;
-        let tried = |bad: u64| {
-            search_range(0, 0..9, &go_on, &mut |seed| match seed {
-                n if n == bad => Err(Error::unrun("seed", kernel::run::PANICKED.to_string())),
+        let never_stop = || false;
+        let search = |bad: u64| {
+            search_range(0, 0..9, &never_stop, &mut |seed| match seed {
+                n if n == bad => Err(Error::run_failed("seed", kernel::run::PANICKED.to_string())),
                 5 => Ok(Some(catch(seed))),
                 _ => Ok(None),
             })
         };
-        let failure = tried(3).unwrap_err();
+        let failure = search(3).unwrap_err();
         assert_eq!(failure.code, exit::IO);
         assert!(failure.text.contains("seed: the simulator itself panicked"), "{}", failure.text);
-        let result = tried(8).unwrap().unwrap();
+        let result = search(8).unwrap().unwrap();
         assert_eq!((result.seeds, result.caught.map(|c| c.seed)), (6, Some(5)));
         assert!(search_range(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
     }

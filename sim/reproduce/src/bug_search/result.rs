@@ -7,7 +7,7 @@ use std::time::Duration;
 use kernel::claims::accept::quantile;
 use kernel::outcome::exit;
 
-use super::range::{RangeResult, Wait};
+use super::range::{RangeResult, WaitingTime};
 use super::target::Skipped;
 
 /// The result of a search, complete or not.
@@ -50,9 +50,9 @@ pub(super) struct BugResult {
     pub caught: usize,
     /// The check that caught the bug most often.
     pub check: Option<String>,
-    pub seeds_p50: Wait<u64>,
-    pub seeds_p95: Wait<u64>,
-    pub cpu_s_p50: Wait<f64>,
+    pub seeds_p50: WaitingTime<u64>,
+    pub seeds_p95: WaitingTime<u64>,
+    pub cpu_s_p50: WaitingTime<f64>,
     /// Catches per seed. It is biased slightly upwards, because a range stops at its first catch.
     pub rate: f64,
     /// The 95% Wilson interval of `rate`.
@@ -66,25 +66,28 @@ impl BugResult {
     pub fn new(
         name: &'static str,
         ranges: &[RangeResult],
-        cpu_share: f64,
+        cpu_fraction: f64,
         shrunk: Option<ShrunkSize>,
     ) -> Option<BugResult> {
-        let seeds = ranges.iter().map(|r| Wait::of(r, r.seeds)).collect();
-        let cpu = ranges.iter().map(|r| Wait::of(r, r.wall.as_secs_f64() * cpu_share)).collect();
-        let seeds = Wait::sorted(seeds, u64::cmp);
-        let cpu = Wait::sorted(cpu, f64::total_cmp);
+        let seeds = ranges.iter().map(|r| WaitingTime::new(r, r.seeds)).collect();
+        let cpu = ranges
+            .iter()
+            .map(|r| WaitingTime::new(r, r.wall.as_secs_f64() * cpu_fraction))
+            .collect();
+        let seeds = WaitingTime::sorted(seeds, u64::cmp);
+        let cpu = WaitingTime::sorted(cpu, f64::total_cmp);
         let mut checks: BTreeMap<&str, usize> = BTreeMap::new();
         for catch in ranges.iter().filter_map(|r| r.caught.as_ref()) {
             *checks.entry(&catch.check).or_default() += 1;
         }
         let caught: usize = checks.values().sum();
         let seeds_run: u64 = ranges.iter().map(|r| r.seeds).sum();
-        let commonest = checks.iter().max_by_key(|(_, count)| **count);
+        let most_frequent = checks.iter().max_by_key(|(_, count)| **count);
         Some(BugResult {
             name,
             ranges: ranges.len(),
             caught,
-            check: commonest.map(|(check, _)| (*check).to_string()),
+            check: most_frequent.map(|(check, _)| (*check).to_string()),
             seeds_p50: *quantile(&seeds, 50)?,
             seeds_p95: *quantile(&seeds, 95)?,
             cpu_s_p50: *quantile(&cpu, 50)?,

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kernel::error::Error;
-use kernel::parallel::{Stop, each, locked};
+use kernel::parallel::{Stop, for_each, locked};
 use kernel::session::Session;
 use report::progress::Progress;
 
@@ -15,7 +15,7 @@ use super::result::{BugResult, SearchResult, ShrunkSize};
 use super::target::{Skipped, Target, select};
 
 /// Clock ticks per second in /proc/self/stat.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The configuration of a bug search.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl<'a> Search<'a> {
         }
         let (targets, skipped) = select(session, &config.bugs)?;
         let empty =
-            |target: &Target| BugState { name: target.word, ranges: Vec::new(), shrunk: None };
+            |target: &Target| BugState { name: target.name, ranges: Vec::new(), shrunk: None };
         let state = State {
             bugs: targets.iter().map(empty).collect(),
             skipped,
@@ -120,7 +120,7 @@ impl<'a> Search<'a> {
                 }
             }
         };
-        each(targets.len() * RANGES as usize, config.jobs, &stop, search, |_, ()| ());
+        for_each(targets.len() * RANGES as usize, config.jobs, &stop, search, |_, ()| ());
         // Guided searches are not shrunk: if a branch caught the bug, its seed alone does not fail.
         if !config.shrink_budget.is_zero() && !config.guided {
             self.shrink_first_catches(interrupted, &stop);
@@ -178,8 +178,9 @@ impl SearchHandle {
         let mut state = locked(&self.0);
         state.progress.take()?.clear();
         let wall: f64 = state.ranges().map(|r| r.wall.as_secs_f64()).sum();
-        let cpu_share = cpu_seconds().map_or(1.0, |cpu| (cpu / wall.max(1e-9)).min(1.0));
-        let result = |bug: &BugState| BugResult::new(bug.name, &bug.ranges, cpu_share, bug.shrunk);
+        let cpu_fraction = cpu_seconds().map_or(1.0, |cpu| (cpu / wall.max(1e-9)).min(1.0));
+        let result =
+            |bug: &BugState| BugResult::new(bug.name, &bug.ranges, cpu_fraction, bug.shrunk);
         Some(SearchResult {
             bugs: state.bugs.iter().filter_map(result).collect(),
             targets: state.bugs.len(),
@@ -198,7 +199,7 @@ fn cpu_seconds() -> Option<f64> {
     // fields after it.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = |i: usize| fields.get(i)?.parse::<f64>().ok();
-    Some((ticks(11)? + ticks(12)?) / TICKS)
+    Some((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use kernel::history::Trace;
 use kernel::parallel::Stop;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
-use kernel::session::{Session, known};
+use kernel::session::{Session, require_known};
 use kernel::shrink::Failure;
 use kernel::sweep::coverage;
 use serde::Serialize;
@@ -24,7 +24,7 @@ const NEUTRAL: &str = "neutral_";
 
 /// An injected bug, and the `swarm*` scenarios of its node.
 pub(super) struct Target {
-    pub word: &'static str,
+    pub name: &'static str,
     pub swarms: Vec<Arc<Scenario>>,
 }
 
@@ -39,51 +39,53 @@ pub(super) struct Skipped {
 /// bugs except the `neutral_*` ones.
 pub(super) fn select(
     session: &Session,
-    words: &[String],
+    names: &[String],
 ) -> Result<(Vec<Target>, Vec<Skipped>), Error> {
     let all = || session.registry.nodes.iter().flat_map(|n| n.plants).map(|p| p.0);
-    for word in words {
-        known(word, all(), "unknown injected bug")?;
+    for bug in names {
+        require_known(bug, all(), "unknown injected bug")?;
     }
     let mut swarms = Vec::new();
     for name in session.library.scenario_names().iter().filter(|n| n.starts_with(SWARM)) {
         swarms.push(session.scenario(name, &[])?);
     }
     // Several nodes may share a bug. It is enough that one of them has a `swarm*` scenario.
-    let swept = |word: &str| {
+    let has_swarm = |bug: &str| {
         let mut nodes =
-            session.registry.nodes.iter().filter(|n| n.plants.iter().any(|p| p.0 == word));
+            session.registry.nodes.iter().filter(|n| n.plants.iter().any(|p| p.0 == bug));
         nodes.any(|n| swarms.iter().any(|s| s.cluster.node.0 == n.word))
     };
     let mut targets = Vec::new();
     let mut skipped = Vec::new();
     for node in &session.registry.nodes {
-        let own: Vec<Arc<Scenario>> =
+        let node_swarms: Vec<Arc<Scenario>> =
             swarms.iter().filter(|s| s.cluster.node.0 == node.word).cloned().collect();
-        let wanted = |word: &&str| {
-            if words.is_empty() {
-                !word.starts_with(NEUTRAL)
+        let wanted = |bug: &&str| {
+            if names.is_empty() {
+                !bug.starts_with(NEUTRAL)
             } else {
-                words.iter().any(|w| w == word)
+                names.iter().any(|w| w == bug)
             }
         };
-        let found: Vec<&str> = node.plants.iter().map(|p| p.0).filter(wanted).collect();
-        if !own.is_empty() {
-            targets.extend(found.into_iter().map(|word| Target { word, swarms: own.clone() }));
+        let selected: Vec<&str> = node.plants.iter().map(|p| p.0).filter(wanted).collect();
+        if !node_swarms.is_empty() {
+            targets.extend(
+                selected.into_iter().map(|bug| Target { name: bug, swarms: node_swarms.clone() }),
+            );
             continue;
         }
-        let alone: Vec<&str> = found.into_iter().filter(|word| !swept(word)).collect();
-        if let Some(word) = alone.first()
-            && !words.is_empty()
+        let unsearchable: Vec<&str> = selected.into_iter().filter(|bug| !has_swarm(bug)).collect();
+        if let Some(bug) = unsearchable.first()
+            && !names.is_empty()
         {
             let text = format!(
-                "cannot search for {word}: node `{}` has no scenario named {SWARM}*",
+                "cannot search for {bug}: node `{}` has no scenario named {SWARM}*",
                 node.word
             );
             return Err(Error::usage(text));
         }
-        if !alone.is_empty() {
-            skipped.push(Skipped { node: node.word, plants: alone });
+        if !unsearchable.is_empty() {
+            skipped.push(Skipped { node: node.word, plants: unsearchable });
         }
     }
     if targets.is_empty() {
@@ -95,7 +97,7 @@ pub(super) fn select(
 impl Target {
     /// Returns the options for running `seed` with this bug injected.
     pub fn options(&self, seed: u64) -> Options {
-        Options { plants: vec![self.word.to_string()], trace: Trace::Ops, ..Options::seed(seed) }
+        Options { plants: vec![self.name.to_string()], trace: Trace::Ops, ..Options::seed(seed) }
     }
 
     /// Runs `seeds` until one fails. Returns `None` if `stop` ended the search.
@@ -108,24 +110,25 @@ impl Target {
         stop: Stop<'_>,
     ) -> Result<Option<RangeResult>, Error> {
         let first = seeds.start;
-        let mut fresh = seeds.start;
+        let mut next_seed = seeds.start;
         let mut guide = Guide::default();
         search_range(range, seeds, stop, &mut |_| {
             let (seed, branch) =
-                guide.next.take().map_or((fresh, None), |(seed, at)| (seed, Some(at)));
-            fresh += u64::from(branch.is_none());
+                guide.next.take().map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
+            next_seed += u64::from(branch.is_none());
             let at = ((seed - first) % self.swarms.len() as u64) as usize;
             let scenario = &self.swarms[at];
             let trace = if guided { Trace::Short } else { Trace::Ops };
             let options = Options { branch, trace, ..self.options(seed) };
-            let named = |why| {
-                let word = self.word;
+            let with_context = |why| {
+                let bug = self.name;
                 let name = &scenario.name;
-                Error::unrun(&format!("{word}: seed {seed} of {name}"), why)
+                Error::run_failed(&format!("{bug}: seed {seed} of {name}"), why)
             };
-            let outcome = kernel::run::run(scenario, session.registry, &options).map_err(named)?;
+            let outcome =
+                kernel::run::run(scenario, session.registry, &options).map_err(with_context)?;
             if guided {
-                guide.learn(branch.is_none().then_some(seed), coverage::pairs(&outcome));
+                guide.record(branch.is_none().then_some(seed), coverage::pairs(&outcome));
             }
             Ok(Failure::of(&outcome, scenario).map(|failure| Catch {
                 check: failure.check,

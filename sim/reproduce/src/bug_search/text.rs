@@ -9,11 +9,11 @@ use super::target::{SWARM, Skipped};
 
 /// Renders the output of `plants`.
 pub fn text(result: &SearchResult) -> String {
-    let heads =
+    let headings =
         ["bug", "check", "caught", "seeds p50", "p95", "cpu p50", "rate", "95% CI", "shrunk to"];
-    let mut lines = vec![row(heads)];
+    let mut lines = vec![row(headings)];
     for bug in &result.bugs {
-        let percent = |share: f64| format!("{:.2}%", share * 100.0);
+        let percent = |fraction: f64| format!("{:.2}%", fraction * 100.0);
         let interval =
             format!("{:.2}..{:.2}%", bug.rate_interval.0 * 100.0, bug.rate_interval.1 * 100.0);
         lines.push(row([

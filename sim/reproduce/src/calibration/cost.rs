@@ -31,10 +31,10 @@ pub(super) struct KindCost {
 }
 
 impl KindCost {
-    pub fn new(work: &Calibration, pieces: Vec<Timing>) -> KindCost {
+    pub fn new(work: &Calibration, timings: Vec<Timing>) -> KindCost {
         let points: Vec<(f64, f64)> =
-            pieces.iter().map(|p| (p.bytes as f64, p.median_ns)).collect();
-        let line = Line::through(&points);
+            timings.iter().map(|p| (p.bytes as f64, p.median_ns)).collect();
+        let line = Line::fit(&points);
         KindCost {
             kind: work.kind,
             about: work.about,
@@ -46,7 +46,7 @@ impl KindCost {
                 0 => line.base,
                 bytes => line.per_mb * bytes as f64 / 1e6,
             },
-            pieces,
+            pieces: timings,
         }
     }
 }
@@ -85,7 +85,7 @@ struct Line {
 impl Line {
     /// Fits a non-negative least-squares line. It minimises relative errors, because absolute
     /// errors would let the largest size dominate the fit.
-    fn through(points: &[(f64, f64)]) -> Line {
+    fn fit(points: &[(f64, f64)]) -> Line {
         if let [(_, ns)] = points {
             return Line { base: *ns, per_mb: 0.0 };
         }
@@ -117,12 +117,12 @@ mod tests {
     #[test]
     fn fitted_line_is_accurate_and_non_negative() {
         let exact: Vec<(f64, f64)> = [256.0, 4e3, 6e4].map(|x| (x, 400.0 + x * 0.5)).to_vec();
-        let line = Line::through(&exact);
+        let line = Line::fit(&exact);
         assert!((line.base - 400.0).abs() < 1e-6 && (line.per_mb - 5e5).abs() < 1e-3, "{line:?}");
-        assert_eq!(Line::through(&[(0.0, 123.0)]), Line { base: 123.0, per_mb: 0.0 });
-        let below = Line::through(&[(100.0, 10.0), (1_000.0, 900.0)]);
+        assert_eq!(Line::fit(&[(0.0, 123.0)]), Line { base: 123.0, per_mb: 0.0 });
+        let below = Line::fit(&[(100.0, 10.0), (1_000.0, 900.0)]);
         assert!(below.base == 0.0 && below.per_mb > 0.0, "{below:?}");
-        let falling = Line::through(&[(100.0, 10.0), (1_000.0, 9.0)]);
+        let falling = Line::fit(&[(100.0, 10.0), (1_000.0, 9.0)]);
         assert!(falling.per_mb == 0.0 && (9.0..10.0).contains(&falling.base), "{falling:?}");
     }
 
@@ -130,7 +130,7 @@ mod tests {
     fn largest_size_does_not_dominate_the_fit() {
         // A 1% error at the largest size is many times the whole cost of the smallest.
         let points = [(256.0, 520.0), (4_096.0, 2_448.0), (1e6, 505_500.0)];
-        let line = Line::through(&points);
+        let line = Line::fit(&points);
         assert!((380.0..420.0).contains(&line.base), "{line:?}");
     }
 }

@@ -26,19 +26,19 @@ pub struct Config {
 }
 
 /// One kind of work at one input size.
-struct Piece {
+struct Benchmark {
     bytes: u64,
     job: Job,
     /// Repetitions in each round.
-    times: u64,
+    repetitions: u64,
     /// The time of one repetition, for each round.
     samples_ns: Vec<f64>,
 }
 
 /// One kind of work, with a benchmark for each input size.
-struct Kind {
+struct BenchmarkGroup {
     work: Calibration,
-    pieces: Vec<Piece>,
+    benchmarks: Vec<Benchmark>,
 }
 
 /// Measures every kind of work in the registry.
@@ -49,29 +49,33 @@ pub fn run(registry: &Registry, config: Config) -> Result<Costs, Error> {
         return Err(Error::usage("nothing to calibrate: no node registers a calibration"));
     }
     let mut kinds = Vec::new();
-    for Kind { work, pieces } in measure(registry.calibrations.clone(), rounds)? {
-        let timings = pieces.into_iter().map(|p| Timing::new(p.bytes, p.times, p.samples_ns));
+    for BenchmarkGroup { work, benchmarks: pieces } in
+        measure(registry.calibrations.clone(), rounds)?
+    {
+        let timings = pieces.into_iter().map(|p| Timing::new(p.bytes, p.repetitions, p.samples_ns));
         kinds.push(KindCost::new(&work, timings.collect()));
     }
     Ok(Costs { environment, rounds, kinds })
 }
 
 /// Runs all rounds in a task on a real (not simulated) host.
-fn measure(works: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Error> {
+fn measure(calibrations: Vec<Calibration>, rounds: u64) -> Result<Vec<BenchmarkGroup>, Error> {
     let failure = |text: String| Error::new(exit::IO, format!("calibrate: {text}"));
     let machine = Machine::diskless("calibrate").start().map_err(|e| failure(e.to_string()))?;
     let host = machine.host();
     let (tick, ticks) = mpsc::channel();
     let (done, result) = mpsc::channel();
-    let total = rounds * works.iter().map(|c| c.sizes.len() as u64).sum::<u64>();
+    let total = rounds * calibrations.iter().map(|c| c.sizes.len() as u64).sum::<u64>();
     host.thread("calibrate").spawn("calibrate", {
         let host = host.clone();
         async move {
-            let mut kinds = prepare(&host, works).await;
+            let mut kinds = prepare(&host, calibrations).await;
             for _ in 0..rounds {
-                for piece in kinds.iter_mut().flat_map(|k| &mut k.pieces) {
-                    let spent = timed(&mut piece.job, piece.times).await;
-                    piece.samples_ns.push(spent.as_nanos() as f64 / piece.times as f64);
+                for benchmark in kinds.iter_mut().flat_map(|k| &mut k.benchmarks) {
+                    let spent = timed(&mut benchmark.job, benchmark.repetitions).await;
+                    benchmark
+                        .samples_ns
+                        .push(spent.as_nanos() as f64 / benchmark.repetitions as f64);
                     let _ = tick.send(());
                 }
             }
@@ -92,25 +96,25 @@ fn measure(works: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Error> {
 }
 
 /// Prepares every benchmark and finds how many repetitions fill a round.
-async fn prepare(host: &Host, works: Vec<Calibration>) -> Vec<Kind> {
+async fn prepare(host: &Host, calibrations: Vec<Calibration>) -> Vec<BenchmarkGroup> {
     let mut kinds = Vec::new();
-    for work in works {
-        let mut pieces = Vec::new();
+    for work in calibrations {
+        let mut benchmarks = Vec::new();
         for &bytes in work.sizes {
             let mut job = (work.prepare)(host, bytes);
-            let mut times = 1;
-            while timed(&mut job, times).await < ROUND {
-                times *= 2;
+            let mut repetitions = 1;
+            while timed(&mut job, repetitions).await < ROUND {
+                repetitions *= 2;
             }
-            pieces.push(Piece { bytes, job, times, samples_ns: Vec::new() });
+            benchmarks.push(Benchmark { bytes, job, repetitions, samples_ns: Vec::new() });
         }
-        kinds.push(Kind { work, pieces });
+        kinds.push(BenchmarkGroup { work, benchmarks });
     }
     kinds
 }
 
-async fn timed(job: &mut Job, times: u64) -> Duration {
+async fn timed(job: &mut Job, repetitions: u64) -> Duration {
     let started = Instant::now();
-    std::hint::black_box(job(times).await);
+    std::hint::black_box(job(repetitions).await);
     started.elapsed()
 }

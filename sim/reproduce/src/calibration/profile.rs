@@ -28,8 +28,8 @@ pub fn profile(costs: &Costs, program: &str) -> String {
     );
     for kind in &costs.kinds {
         let spread = |p: &Timing| {
-            let of = if p.bytes == 0 { String::new() } else { format!(" for {} bytes", p.bytes) };
-            format!("{} ({}..{}){of}", time(p.median_ns), time(p.p25_ns), time(p.p75_ns))
+            let size = if p.bytes == 0 { String::new() } else { format!(" for {} bytes", p.bytes) };
+            format!("{} ({}..{}){size}", time(p.median_ns), time(p.p25_ns), time(p.p75_ns))
         };
         let spreads: Vec<String> = kind.pieces.iter().map(spread).collect();
         let origin = format!(
@@ -42,11 +42,11 @@ pub fn profile(costs: &Costs, program: &str) -> String {
             ("base", kind.base_ns, "Fixed cost per operation"),
             ("per_mb", kind.per_mb_ns, "Cost per 1,000,000 bytes"),
         ];
-        for (part, ns, when) in parts {
+        for (part, ns, meaning) in parts {
             if part == "per_mb" && kind.unit_bytes == 0 {
                 continue;
             }
-            let about = format!("{} {when}.", kind.about);
+            let about = format!("{} {meaning}.", kind.about);
             text.push_str(&format!(
                 "\n[cost.{}.{part}]\nvalue = \"{:.0}ns\"\nabout = {}\norigin = {}\nfitted_on = []\n",
                 kind.kind,
@@ -90,8 +90,8 @@ mod tests {
             sizes: &[1, 2],
             prepare: |_, _| unreachable!(),
         };
-        let piece = |bytes: u64, ns: f64| Timing::new(bytes, 1, vec![ns; 3]);
-        let kinds = vec![KindCost::new(&work, vec![piece(1_000, 150.0), piece(2_000, 250.0)])];
+        let timing = |bytes: u64, ns: f64| Timing::new(bytes, 1, vec![ns; 3]);
+        let kinds = vec![KindCost::new(&work, vec![timing(1_000, 150.0), timing(2_000, 250.0)])];
         let environment = Environment {
             cpu: "A\\B".into(),
             cores: 2,

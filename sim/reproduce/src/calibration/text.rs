@@ -10,14 +10,14 @@ pub fn text(costs: &Costs) -> String {
     let mut rows =
         vec![row(["kind", "bytes", "median", "quartiles", "base", "per MB", "per unit"])];
     for kind in kinds {
-        for (i, piece) in kind.pieces.iter().enumerate() {
+        for (i, timing) in kind.pieces.iter().enumerate() {
             let is_last = i + 1 == kind.pieces.len();
             let on_last = |text: String| if is_last { text } else { String::new() };
             rows.push(row([
                 if i == 0 { kind.kind } else { "" },
-                &piece.bytes.to_string(),
-                &time(piece.median_ns),
-                &format!("{}..{}", time(piece.p25_ns), time(piece.p75_ns)),
+                &timing.bytes.to_string(),
+                &time(timing.median_ns),
+                &format!("{}..{}", time(timing.p25_ns), time(timing.p75_ns)),
                 &on_last(time(kind.base_ns)),
                 &on_last(time(kind.per_mb_ns)),
                 &on_last(format!("{} per {}", time(kind.unit_ns), kind.unit)),

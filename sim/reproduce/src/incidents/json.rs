@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::query::{Entry, Matches};
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct IncidentJson<'a> {
     name: &'a str,
     symptom: &'a str,
     system: &'a str,
@@ -40,7 +40,7 @@ fn line(entry: &Entry) -> String {
     let report = &incident.report;
     let pair = runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let error = runs.as_ref().and_then(|runs| runs.as_ref().err());
-    kernel::json::line(&Line {
+    kernel::json::line(&IncidentJson {
         name: &incident.name,
         symptom: &report.symptom.0,
         system: &report.system.0,
@@ -51,9 +51,9 @@ fn line(entry: &Entry) -> String {
         differs: &report.differs.0,
         symptoms: &incident.symptoms,
         cure: &incident.cure,
-        run: pair.map(|pair| pair.uncured.json(Some(&pair.cured))),
+        run: pair.map(|pair| pair.unfixed.json(Some(&pair.fixed))),
         not_run: error.map(|error| error.text.as_str()),
-        alike: similarity.as_ref().map(|similarity| similarity.holds.as_slice()),
-        unlike: similarity.as_ref().map(|similarity| similarity.fails.as_slice()),
+        alike: similarity.as_ref().map(|similarity| similarity.confirmed.as_slice()),
+        unlike: similarity.as_ref().map(|similarity| similarity.contradicted.as_slice()),
     })
 }

@@ -1,6 +1,6 @@
 //! Keyword search over incidents.
 
-use kernel::library::Told;
+use kernel::library::IncidentEntry;
 use kernel::scenario::Incident;
 
 /// The number of leading characters of a keyword that must match, so that "stops" finds "stopped".
@@ -9,7 +9,10 @@ const STEM: usize = 4;
 /// Returns the incidents that contain all `words` or, if there are none, those whose symptom
 /// contains at least two. Among these, only the incidents with the most words in their symptom are
 /// kept.
-pub(super) fn best_matches<'a>(all: &'a [Told], words: &[String]) -> Vec<&'a Told> {
+pub(super) fn best_matches<'a>(
+    all: &'a [IncidentEntry],
+    words: &[String],
+) -> Vec<&'a IncidentEntry> {
     let words = words.join(" ").to_lowercase();
     let stem = |word: &str| {
         word.chars().take(if word.contains('_') { usize::MAX } else { STEM }).collect()
@@ -20,11 +23,12 @@ pub(super) fn best_matches<'a>(all: &'a [Told], words: &[String]) -> Vec<&'a Tol
         let has = |stem: &&String| text.split([' ', '/', '(']).any(|word| word.starts_with(*stem));
         stems.iter().filter(has).count()
     };
-    let whole = |Told { name, report, .. }: &Told| {
+    let matches_all = |IncidentEntry { name, report, .. }: &IncidentEntry| {
         let Incident { symptom, system, reported, .. } = report;
         count(&format!("{name} {} {} {}", symptom.0, system.0, reported.0)) == stems.len()
     };
-    let rank = |incident: &Told| (whole(incident), count(&incident.report.symptom.0));
-    let best = all.iter().map(rank).max().filter(|(whole, count)| *whole || *count > 1);
+    let rank =
+        |incident: &IncidentEntry| (matches_all(incident), count(&incident.report.symptom.0));
+    let best = all.iter().map(rank).max().filter(|(matches_all, count)| *matches_all || *count > 1);
     all.iter().filter(|incident| Some(rank(incident)) == best).collect()
 }

@@ -20,7 +20,7 @@ use serde::{Deserialize, Deserializer};
 /// The metrics and check violations that the user observed.
 #[derive(Default)]
 pub(super) struct Observed {
-    measures: Vec<Measure>,
+    metrics: Vec<Measure>,
     /// The checks that were violated.
     violated: Vec<String>,
 }
@@ -28,8 +28,8 @@ pub(super) struct Observed {
 /// An incident's symptoms, split by whether the observations confirm them.
 #[derive(Default)]
 pub(super) struct Similarity {
-    pub holds: Vec<String>,
-    pub fails: Vec<String>,
+    pub confirmed: Vec<String>,
+    pub contradicted: Vec<String>,
     /// The number of symptoms for which there is no observation.
     pub unmeasured: usize,
 }
@@ -45,7 +45,7 @@ impl Observed {
         } else {
             from_toml(&name, &text, registry).map_err(|all| Error::data(join(&all)))?
         };
-        if observed.measures.is_empty() && observed.violated.is_empty() {
+        if observed.metrics.is_empty() && observed.violated.is_empty() {
             return Err(Error::data(format!(
                 "{name}: no metrics found; add a line such as no_ack_max = \"40s\""
             )));
@@ -59,8 +59,8 @@ impl Observed {
         for text in symptoms {
             let holds = match Compare::split(text) {
                 Some((name, compare, value)) => {
-                    let measure = self.measures.iter().find(|measure| measure.name == name);
-                    let holds = measure.map(|measure| Symptom::holds(compare, value, measure));
+                    let metric = self.metrics.iter().find(|metric| metric.name == name);
+                    let holds = metric.map(|metric| Symptom::holds(compare, value, metric));
                     holds.transpose().map_err(|_| {
                         format!("{name}: wrong or missing unit; use one like that of `{value}`")
                     })?
@@ -72,8 +72,8 @@ impl Observed {
                     .then_some(true),
             };
             match holds {
-                Some(true) => similarity.holds.push(text.clone()),
-                Some(false) => similarity.fails.push(text.clone()),
+                Some(true) => similarity.confirmed.push(text.clone()),
+                Some(false) => similarity.contradicted.push(text.clone()),
                 None => similarity.unmeasured += 1,
             }
         }
@@ -110,7 +110,7 @@ impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for OrDefault<T> {
 fn from_json(text: &str, registry: &Registry) -> Result<Observed, serde_json::Error> {
     let OrDefault::<RunLine>(run) =
         OrDefault::deserialize(&mut serde_json::Deserializer::from_str(text))?;
-    let measure = |&(name, _): &(&'static str, _)| {
+    let metric = |&(name, _): &(&'static str, _)| {
         let (unit, scale) = match run.units.0.get(name)?.0.as_deref()? {
             "ms" => (Unit::Time, 1e6),
             "bytes" => (Unit::Bytes, 1.0),
@@ -121,18 +121,20 @@ fn from_json(text: &str, registry: &Registry) -> Result<Observed, serde_json::Er
         let value = (run.measures.0.get(name)?.0? * scale).round() as u64;
         Some(Measure { name, value, unit })
     };
-    let measures = registry.measures.iter().filter_map(measure).collect();
+    let metrics = registry.measures.iter().filter_map(metric).collect();
     let violated = run.violations.0.into_iter().filter_map(|v| Some(v.0?.check)).collect();
-    Ok(Observed { measures, violated })
+    Ok(Observed { metrics, violated })
 }
 
 fn from_toml(file: &str, text: &str, registry: &Registry) -> Result<Observed, Vec<Problem>> {
     let doc = Doc::parse(file, text, "")?;
     let mut reader = Reader::new(&doc);
     let mut observed = Observed { violated: reader.many("", "violates"), ..Observed::default() };
-    for word in observed.violated.iter().filter(|word| registry.check(word).is_none()) {
+    for violated_check in
+        observed.violated.iter().filter(|violated_check| registry.check(violated_check).is_none())
+    {
         let checks = registry.checks.iter().map(|check| check.word);
-        reader.problem("violates", kernel::registry::unknown("check", word, checks));
+        reader.problem("violates", kernel::registry::unknown("check", violated_check, checks));
     }
     for (name, _) in &registry.measures {
         let Some(text) = reader.one("", name) else { continue };
@@ -145,7 +147,7 @@ fn from_toml(file: &str, text: &str, registry: &Registry) -> Result<Observed, Ve
         let time = || parse_duration(&text).ok().map(|time| (nanos(time), Unit::Time));
         let size = || parse_size(&text).ok().map(|size| (size.0, Unit::Bytes));
         match number.or_else(time).or_else(size) {
-            Some((value, unit)) => observed.measures.push(Measure { name, value, unit }),
+            Some((value, unit)) => observed.metrics.push(Measure { name, value, unit }),
             None => reader.problem(
                 name,
                 format!("`{text}` is not a non-negative number, a duration or a size"),
@@ -166,8 +168,8 @@ mod tests {
         let line = r#"{"measures": {"a": 2, "b": "x"}, "units": {"a": "ms", "b": "ms"},
             "violations": [7, {"check": "c"}]} trailing"#;
         let observed = from_json(line, &registry).unwrap();
-        let measures: Vec<_> = observed.measures.iter().map(|m| (m.name, m.value)).collect();
-        assert_eq!(measures, [("a", 2_000_000)]);
+        let metrics: Vec<_> = observed.metrics.iter().map(|m| (m.name, m.value)).collect();
+        assert_eq!(metrics, [("a", 2_000_000)]);
         assert_eq!(observed.violated, ["c"]);
         assert!(from_json("{", &registry).is_err());
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kernel::error::{Error, worst};
 use kernel::history::Trace;
-use kernel::library::Told;
+use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
 use kernel::run::{Options, run, show};
 use kernel::scenario::{Scenario, Symptom};
@@ -13,37 +13,37 @@ use kernel::session::Session;
 pub(super) struct RunPair {
     /// The scenario of the incident.
     pub scenario: Arc<Scenario>,
-    pub uncured: Outcome,
-    pub cured: Outcome,
+    pub unfixed: Outcome,
+    pub fixed: Outcome,
 }
 
 impl RunPair {
     pub fn run(
         session: &Session,
-        incident: &Told,
+        incident: &IncidentEntry,
         seed: u64,
         trace: Trace,
     ) -> Result<RunPair, Error> {
         let outcome = |scenario, trace| {
             let options = Options { trace, ..Options::seed(seed) };
             run(scenario, session.registry, &options)
-                .map_err(|why| Error::unrun(&incident.name, why))
+                .map_err(|why| Error::run_failed(&incident.name, why))
         };
         let scenario = session.scenario(&incident.name, &[])?;
-        let cure = session.scenario(&incident.cure, &[])?;
-        let uncured = outcome(&scenario, trace)?;
-        let cured = outcome(&cure, Trace::Off)?;
-        Ok(RunPair { scenario, uncured, cured })
+        let fix = session.scenario(&incident.cure, &[])?;
+        let unfixed = outcome(&scenario, trace)?;
+        let fixed = outcome(&fix, Trace::Off)?;
+        Ok(RunPair { scenario, unfixed, fixed })
     }
 
     pub fn exit_code(&self) -> i32 {
-        worst([self.uncured.exit_code(), self.cured.exit_code()])
+        worst([self.unfixed.exit_code(), self.fixed.exit_code()])
     }
 
     /// Describes each of the incident's symptoms as measured in `outcome`, followed by the verdict
     /// if that run failed.
-    pub fn measured(&self, outcome: &Outcome) -> Vec<String> {
-        let one = |(_, symptom): &(String, Symptom)| match symptom {
+    pub fn symptom_values(&self, outcome: &Outcome) -> Vec<String> {
+        let describe = |(_, symptom): &(String, Symptom)| match symptom {
             Symptom::Measured { name, .. } => {
                 format!("{name} {}", outcome.measure(name).map_or("-".to_string(), show))
             }
@@ -54,6 +54,6 @@ impl RunPair {
         };
         let symptoms = self.scenario.shows.iter().flat_map(|shows| &shows.symptoms);
         let verdict = outcome.failed().then(|| format!("({})", outcome.verdict.word()));
-        symptoms.map(one).chain(verdict).collect()
+        symptoms.map(describe).chain(verdict).collect()
     }
 }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use kernel::error::{Error, worst};
 use kernel::history::Trace;
-use kernel::library::Told;
+use kernel::library::IncidentEntry;
 use kernel::outcome::exit;
-use kernel::session::{Session, known};
+use kernel::session::{Session, require_known};
 use report::progress::Progress;
 
 use super::keywords::best_matches;
@@ -38,7 +38,7 @@ pub struct Matches {
 }
 
 pub(super) struct Entry {
-    pub incident: Told,
+    pub incident: IncidentEntry,
     /// How the user's metrics compare with the symptoms, if any were given.
     pub similarity: Option<Similarity>,
     /// The runs, if they were requested, or the error that prevents them on this machine.
@@ -64,8 +64,11 @@ impl Matches {
 /// Finds the incidents that match `query`.
 pub fn find(session: &Session, query: &Query) -> Result<Matches, Error> {
     let all = session.library.incidents()?;
-    let entry =
-        |incident: &Told| Entry { incident: incident.clone(), similarity: None, runs: None };
+    let entry = |incident: &IncidentEntry| Entry {
+        incident: incident.clone(),
+        similarity: None,
+        runs: None,
+    };
     if let [name] = &query.words[..]
         && let Some(incident) = all.iter().find(|i| i.name == *name || i.cure == *name)
     {
@@ -75,7 +78,7 @@ pub fn find(session: &Session, query: &Query) -> Result<Matches, Error> {
     let mut entries: Vec<Entry> = best_matches(&all, &query.words).into_iter().map(entry).collect();
     if entries.is_empty() && !query.words.is_empty() {
         let names = all.iter().map(|incident| incident.name.as_str());
-        known(&query.words.join(" "), names, "no incident has the name or keywords")?;
+        require_known(&query.words.join(" "), names, "no incident has the name or keywords")?;
     }
     if let Some(path) = &query.like {
         rank_by_similarity(session, path, &mut entries)?;
@@ -104,9 +107,12 @@ fn rank_by_similarity(
         entry.similarity =
             Some(similarity.map_err(|why| Error::data(format!("{}: {why}", path.display())))?);
     }
-    entries.retain(|entry| entry.similarity.iter().any(|s| !s.holds.is_empty()));
+    entries.retain(|entry| entry.similarity.iter().any(|s| !s.confirmed.is_empty()));
     entries.sort_by_key(|entry| {
-        entry.similarity.as_ref().map(|s| (s.fails.len(), Reverse(s.holds.len()), s.unmeasured))
+        entry
+            .similarity
+            .as_ref()
+            .map(|s| (s.contradicted.len(), Reverse(s.confirmed.len()), s.unmeasured))
     });
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Incidents as terminal text: a list grouped by symptom, or the details of one incident.
 
 use host::text::quoted;
-use kernel::library::Told;
+use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
 use kernel::scenario::Incident;
 use kernel::session::Session;
-use report::run::page::{Figures, Page};
+use report::run::text::{MetricFilter, RunReport};
 use report::table::{row, table, wrapped};
 use report::terminal::Paint;
 
@@ -21,35 +21,35 @@ const WIDTH: usize = 110;
 /// Renders the output of `incidents`.
 pub fn text(session: &Session, matches: &Matches, paint: Paint) -> String {
     match &matches.entries[..] {
-        [entry] if matches.by_name => page(session, entry, paint),
+        [entry] if matches.by_name => details(session, entry, paint),
         entries => list(entries, session.registry.program(), paint),
     }
 }
 
 /// Returns an entry's cells: reported, simulated, fix.
 fn cells(entry: &Entry) -> Vec<String> {
-    let Told { name, report, symptoms, .. } = &entry.incident;
+    let IncidentEntry { name, report, symptoms, .. } = &entry.incident;
     let reported =
         vec![name.clone(), format!("{}: {}", report.system.0, reported_with_duration(report))];
-    let mut ours = symptoms.clone();
-    let mut cure = vec![report.remedy.0.clone()];
+    let mut simulated = symptoms.clone();
+    let mut fix = vec![report.remedy.0.clone()];
     match &entry.runs {
         Some(Ok(pair)) => {
-            ours = pair.measured(&pair.uncured);
-            cure.extend(pair.measured(&pair.cured).iter().map(|text| format!("-> {text}")));
+            simulated = pair.symptom_values(&pair.unfixed);
+            fix.extend(pair.symptom_values(&pair.fixed).iter().map(|text| format!("-> {text}")));
         }
-        Some(Err(_)) => ours.push("(not run; show it by name for the reason)".to_string()),
+        Some(Err(_)) => simulated.push("(not run; show it by name for the reason)".to_string()),
         None => {}
     }
-    if let Some(Similarity { holds, fails, .. }) = &entry.similarity {
-        ours.extend(holds.iter().map(|text| format!("matches yours: {text}")));
-        ours.extend(fails.iter().map(|text| format!("differs from yours: {text}")));
+    if let Some(Similarity { confirmed: holds, contradicted: fails, .. }) = &entry.similarity {
+        simulated.extend(holds.iter().map(|text| format!("matches yours: {text}")));
+        simulated.extend(fails.iter().map(|text| format!("differs from yours: {text}")));
     }
     let cell = |(texts, width): (Vec<String>, usize)| {
         let lines = texts.iter().map(|text| wrapped(text, 0, width)).collect::<String>();
         lines.lines().map(|line| format!("{line:width$}\n")).collect()
     };
-    [reported, ours, cure].into_iter().zip(WIDTHS).map(cell).collect()
+    [reported, simulated, fix].into_iter().zip(WIDTHS).map(cell).collect()
 }
 
 /// Returns the published description of the incident, with its duration if known.
@@ -77,26 +77,26 @@ fn list(entries: &[Entry], program: &str, paint: Paint) -> String {
 }
 
 /// Renders one incident: the published account, followed by the report of its run.
-fn page(session: &Session, entry: &Entry, paint: Paint) -> String {
+fn details(session: &Session, entry: &Entry, paint: Paint) -> String {
     let incident = &entry.incident;
     let pair = entry.runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let report = &incident.report;
-    let measured = |of: fn(&RunPair) -> &Outcome| {
-        pair.map_or("not run".to_string(), |pair| pair.measured(of(pair)).join(", "))
+    let measured = |select: fn(&RunPair) -> &Outcome| {
+        pair.map_or("not run".to_string(), |pair| pair.symptom_values(select(pair)).join(", "))
     };
     let lines = [
         ("system", report.system.0.clone()),
         ("source", report.source.0.clone()),
         ("reported", reported_with_duration(report)),
-        ("simulated", measured(|pair| &pair.uncured)),
+        ("simulated", measured(|pair| &pair.unfixed)),
         ("their fix", report.remedy.0.clone()),
-        ("with fix", format!("{} ({})", measured(|pair| &pair.cured), incident.cure)),
+        ("with fix", format!("{} ({})", measured(|pair| &pair.fixed), incident.cure)),
         ("differences", report.differs.0.clone()),
     ];
     let rows =
         lines.iter().map(|(name, text)| row([name, wrapped(text, 0, WIDTH - 15).trim_end()]));
     let head = format!("{}\n\n{}\n", paint.bold(&report.symptom.0), table(rows.collect(), 2, None));
     let Some(pair) = pair else { return head };
-    let page = Page::new(session, &incident.name, &pair.scenario, &pair.uncured);
-    head + &Page { cure: Some(&pair.cured), figures: Figures::Asked, ..page }.render()
+    let page = RunReport::new(session, &incident.name, &pair.scenario, &pair.unfixed);
+    head + &RunReport { fix: Some(&pair.fixed), metrics: MetricFilter::Listed, ..page }.render()
 }

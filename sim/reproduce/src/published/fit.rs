@@ -22,8 +22,8 @@ use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::profile::Constant;
 use kernel::scenario::Scenario;
-use kernel::session::{Session, known};
-use kernel::sweep::batch::{Measured, Order, Runs};
+use kernel::session::{Session, require_known};
+use kernel::sweep::batch::{BatchEntry, MetricValues, Runs};
 use report::interrupt::Interrupt;
 
 use super::score::ScoredRow;
@@ -39,7 +39,7 @@ const STEP_FIRST: f64 = 1.4;
 /// The search ends when the step factor falls below this value.
 const STEP_LAST: f64 = 1.04;
 /// The bounds of a constant, in percent of the profile's value.
-const PERCENT: std::ops::RangeInclusive<u64> = 25..=400;
+const PERCENT_BOUNDS: std::ops::RangeInclusive<u64> = 25..=400;
 
 /// Fitted constants and the rows that they were fitted on.
 pub(super) struct Fit {
@@ -59,7 +59,7 @@ pub(super) struct FittedConstant {
 }
 
 /// The constants to fit, and the rows to fit them on.
-struct Problem {
+struct FitProblem {
     scenario: Arc<Scenario>,
     constants: Vec<Constant>,
     /// Metrics with their published values.
@@ -73,44 +73,45 @@ fn figure(row: &Row) -> Option<(&str, f64)> {
     printed.interval().map(|(low, high)| (name.as_str(), (low + high) / 2.0))
 }
 
-impl Problem {
-    fn new(selection: &Selection<'_>, on: &str) -> Result<Problem, Error> {
+impl FitProblem {
+    fn new(selection: &Selection<'_>, scenario_name: &str) -> Result<FitProblem, Error> {
         let names: BTreeSet<&str> = selection.rows.iter().map(|(s, _)| s.name.as_str()).collect();
-        known(on, names, "--fit-on: this report has no scenario")?;
+        require_known(scenario_name, names, "--fit-on: this report has no scenario")?;
         let (first, _) = selection
             .rows
             .iter()
-            .find(|(s, _)| s.name == on)
+            .find(|(s, _)| s.name == scenario_name)
             .expect("the name was validated above");
         let profile = &first.head.profile;
         let fitted = selection.rows.iter().filter(|(_, row)| row.role == Role::Fitted);
-        let here = fitted.filter(|(s, _)| s.head.profile == *profile);
-        let (named, measures): (BTreeSet<String>, BTreeSet<&str>) =
-            here.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
-        if named.is_empty() {
+        let same_profile = fitted.filter(|(s, _)| s.head.profile == *profile);
+        let (fitted_rows, metrics): (BTreeSet<String>, BTreeSet<&str>) =
+            same_profile.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
+        if fitted_rows.is_empty() {
             let text = format!(
                 "--fit-on: profile {} has no constants that were fitted on this report",
                 profile.0
             );
             return Err(Error::usage(text));
         }
-        let names_one = |c: &&Constant| c.fitted_on.iter().any(|row| named.contains(row));
-        let constants = first.profile.constants.iter().filter(names_one).cloned().collect();
-        let rows = selection.rows.iter().filter(|(s, _)| s.name == on);
-        let rows = rows.filter(|(_, row)| figure(row).is_some_and(|f| measures.contains(f.0)));
+        let is_fitted = |c: &&Constant| c.fitted_on.iter().any(|row| fitted_rows.contains(row));
+        let constants = first.profile.constants.iter().filter(is_fitted).cloned().collect();
+        let rows = selection.rows.iter().filter(|(s, _)| s.name == scenario_name);
+        let rows = rows.filter(|(_, row)| figure(row).is_some_and(|f| metrics.contains(f.0)));
         let rows: Vec<&(Arc<Scenario>, Row)> = rows.collect();
         let Some((scenario, _)) = rows.first() else {
-            let measures: Vec<&str> = measures.into_iter().collect();
-            let text = format!("--fit-on: `{on}` has no claim about {}", measures.join(" or "));
+            let metrics: Vec<&str> = metrics.into_iter().collect();
+            let text =
+                format!("--fit-on: `{scenario_name}` has no claim about {}", metrics.join(" or "));
             return Err(Error::usage(text));
         };
         // The published value, scaled down like the model.
         let modelled = |(s, row): &&(Arc<Scenario>, Row)| {
             let (name, value) = figure(row)?;
-            let times = if row.sized { s.head.scale as f64 } else { 1.0 };
-            Some((name.to_string(), value / times))
+            let scale = if row.sized { s.head.scale as f64 } else { 1.0 };
+            Some((name.to_string(), value / scale))
         };
-        Ok(Problem {
+        Ok(FitProblem {
             scenario: scenario.clone(),
             constants,
             targets: rows.iter().filter_map(modelled).collect(),
@@ -133,48 +134,54 @@ impl Problem {
 
     /// Returns the fit error: the sum of `ln(simulated / published)` squared over all targets.
     fn distance(&self, runs: &Runs) -> f64 {
-        let one = |(name, wanted): &(String, f64)| match runs.measure(name, &(0..SEEDS)) {
-            Measured::All(spread, _) if spread.p50 > 0.0 => (spread.p50 / wanted).ln().powi(2),
+        let error = |(name, published): &(String, f64)| match runs.metric(name, &(0..SEEDS)) {
+            MetricValues::Complete(spread, _) if spread.p50 > 0.0 => {
+                (spread.p50 / published).ln().powi(2)
+            }
             _ => f64::INFINITY,
         };
-        self.targets.iter().map(one).sum()
+        self.targets.iter().map(error).sum()
     }
 }
 
 /// Fits the report's constants on the named scenario. Returns `None` if interrupted.
 pub(super) fn fit(
     selection: &Selection<'_>,
-    on: &str,
+    scenario_name: &str,
     jobs: usize,
     interrupt: &Interrupt,
 ) -> Result<Option<Fit>, Error> {
-    let problem = Problem::new(selection, on)?;
+    let problem = FitProblem::new(selection, scenario_name)?;
     let session = selection.session;
     let mut trials = 0;
-    let mut tried = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
-        let order = |point: &Vec<u64>| Order::new(session, on, problem.sets(point), 0..SEEDS);
-        let orders: Vec<Order> = points.iter().map(order).collect::<Result<_, _>>()?;
+    let mut evaluate = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
+        let order = |point: &Vec<u64>| {
+            BatchEntry::new(session, scenario_name, problem.sets(point), 0..SEEDS)
+        };
+        let orders: Vec<BatchEntry> = points.iter().map(order).collect::<Result<_, _>>()?;
         trials += points.len();
         let runs = run_batch(session, "fit", &orders, jobs, interrupt)?;
         Ok(runs.map(|all| all.iter().map(|runs| problem.distance(runs)).collect()))
     };
-    let mut at = vec![100; problem.constants.len()];
-    let Some(mut best) = tried(std::slice::from_ref(&at))?.map(|d| d[0]) else { return Ok(None) };
+    let mut current = vec![100; problem.constants.len()];
+    let Some(mut best) = evaluate(std::slice::from_ref(&current))?.map(|d| d[0]) else {
+        return Ok(None);
+    };
     let mut step = STEP_FIRST;
     for _ in 0..ROUNDS_MAX {
-        let moved = |(i, factor): (usize, f64)| {
-            let mut point = at.clone();
+        let neighbour = |(i, factor): (usize, f64)| {
+            let mut point = current.clone();
             point[i] = (point[i] as f64 * factor).round() as u64;
-            (point != at && PERCENT.contains(&point[i])).then_some(point)
+            (point != current && PERCENT_BOUNDS.contains(&point[i])).then_some(point)
         };
-        let both = (0..at.len()).flat_map(|i| [(i, step), (i, 1.0 / step)]);
-        let points: Vec<Vec<u64>> = both.filter_map(moved).collect();
-        let Some(distances) = tried(&points)? else { return Ok(None) };
+        let moves = (0..current.len()).flat_map(|i| [(i, step), (i, 1.0 / step)]);
+        let points: Vec<Vec<u64>> = moves.filter_map(neighbour).collect();
+        let Some(distances) = evaluate(&points)? else { return Ok(None) };
         let nearest = distances.iter().zip(&points).min_by(|a, b| a.0.total_cmp(b.0));
         match nearest.filter(|(distance, _)| **distance < best) {
             Some((distance, point)) => {
                 best = *distance;
-                at = point.clone();
+                current = point.clone();
             }
             None => step = step.sqrt(),
         }
@@ -184,17 +191,20 @@ pub(super) fn fit(
     }
     if !best.is_finite() {
         let names: Vec<&str> = problem.targets.iter().map(|(name, _)| name.as_str()).collect();
-        let text = format!("--fit-on: not every run of `{on}` produced {}", names.join(" and "));
+        let text = format!(
+            "--fit-on: not every run of `{scenario_name}` produced {}",
+            names.join(" and ")
+        );
         return Err(Error::data(text));
     }
-    let sets = problem.sets(&at);
-    let values = problem.values(&at);
+    let sets = problem.sets(&current);
+    let values = problem.values(&current);
     let profile = problem.scenario.head.profile.0.clone();
     let constants = problem.constants.iter().zip(values);
     let constants = constants
         .map(|(c, after)| FittedConstant { name: c.name.clone(), before: c.value.clone(), after })
         .collect();
-    let scenario = on.to_string();
+    let scenario = scenario_name.to_string();
     let rows = problem.rows;
     Ok(Some(Fit { profile, scenario, constants, sets, rows, trials }))
 }
@@ -210,17 +220,17 @@ impl Fit {
     /// Marks the rows used for this fit as fitted. Each previously fitted row takes the old role of
     /// the row that replaces it.
     pub fn reassign_roles(&self, rows: &mut [ScoredRow]) {
-        let measure = |row: &Row| figure(row).map(|figure| figure.0.to_string());
+        let metric = |row: &Row| figure(row).map(|figure| figure.0.to_string());
         let fitted = rows.iter().filter(|scored| self.rows.contains(&scored.row.name()));
         let roles: BTreeMap<Option<String>, Role> =
-            fitted.map(|scored| (measure(&scored.row), scored.row.role)).collect();
-        let alike = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile;
-        for scored in rows.iter_mut().filter(alike) {
+            fitted.map(|scored| (metric(&scored.row), scored.row.role)).collect();
+        let same_profile = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile;
+        for scored in rows.iter_mut().filter(same_profile) {
             if self.rows.contains(&scored.row.name()) {
                 scored.row.role = Role::Fitted;
                 scored.constants = self.constants.iter().map(|c| c.name.clone()).collect();
             } else if scored.row.role == Role::Fitted {
-                let role = roles.get(&measure(&scored.row)).copied();
+                let role = roles.get(&metric(&scored.row)).copied();
                 scored.row.role = role.unwrap_or(Role::Predicted);
             }
         }
@@ -235,24 +245,24 @@ impl Fit {
     /// Returns a profile's text with `value` and `fitted_on` replaced for each fitted constant.
     fn rewritten(&self, text: &str) -> String {
         let mut out = String::new();
-        let mut now = None;
-        let mut skips = false;
+        let mut new_value = None;
+        let mut skipping = false;
         let rows: Vec<String> = self.rows.iter().map(|row| format!("\"{row}\"")).collect();
         for line in text.lines() {
             if let Some(section) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
-                now = self.constants.iter().find(|c| c.name == section).map(|c| &c.after);
+                new_value = self.constants.iter().find(|c| c.name == section).map(|c| &c.after);
             }
             let value = line.starts_with("value =");
             let fitted = line.starts_with("fitted_on =");
-            match now {
-                _ if skips => {}
-                Some(now) if value => out.push_str(&format!("value = \"{now}\"\n")),
+            match new_value {
+                _ if skipping => {}
+                Some(new_value) if value => out.push_str(&format!("value = \"{new_value}\"\n")),
                 Some(_) if fitted => {
                     out.push_str(&format!("fitted_on = [{}]\n", rows.join(", ")));
                 }
                 _ => out.push_str(&format!("{line}\n")),
             }
-            skips = (skips || now.is_some() && fitted) && !line.ends_with(']');
+            skipping = (skipping || new_value.is_some() && fitted) && !line.ends_with(']');
         }
         out
     }

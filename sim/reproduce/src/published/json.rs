@@ -9,14 +9,14 @@ use super::score::{ScoredRow, SimulatedValue};
 use super::sensitivity::Sensitivity;
 
 #[derive(Serialize)]
-struct Object<'a> {
-    rows: Vec<Row<'a>>,
+struct ReproductionJson<'a> {
+    rows: Vec<RowJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sensitivity: Option<Elasticities<'a>>,
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct RowJson<'a> {
     report: &'a str,
     document: &'a str,
     row: &'a str,
@@ -63,13 +63,13 @@ struct Cell<'a> {
 /// Renders the output of `reproduce --format json`.
 pub fn json(result: &Reproduction<'_>) -> String {
     let rows = &result.scores.rows;
-    kernel::json::line(&Object {
+    kernel::json::line(&ReproductionJson {
         rows: rows.iter().map(row).collect(),
         sensitivity: result.sensitivity.as_ref().map(|found| elasticities(found, rows)),
     })
 }
 
-fn row(scored: &ScoredRow) -> Row<'_> {
+fn row(scored: &ScoredRow) -> RowJson<'_> {
     let (simulated, spread, unit) = match &scored.simulated {
         SimulatedValue::Spread(spread, unit) => {
             (Some(Simulated::Median(spread.p50)), Some(spread), unit.as_str())
@@ -81,7 +81,7 @@ fn row(scored: &ScoredRow) -> Row<'_> {
         SimulatedValue::Missing(..) => (None, None, ""),
     };
     let row = &scored.row;
-    Row {
+    RowJson {
         report: &row.report,
         document: &row.document,
         row: &row.row,

@@ -65,14 +65,14 @@ pub fn run<'a>(
         if let Some(path) = &config.fitted_profile {
             check_writable(path)?;
         }
-        let Some(found) = fit(&select(Scale::Model)?, scenario, jobs, interrupt)? else {
+        let Some(new_fit) = fit(&select(Scale::Model)?, scenario, jobs, interrupt)? else {
             return Ok(None);
         };
-        found.apply(&mut selection);
+        new_fit.apply(&mut selection);
         if let Some(path) = &config.fitted_profile {
-            found.write_profile(session, path)?;
+            new_fit.write_profile(session, path)?;
         }
-        fitted = Some(found);
+        fitted = Some(new_fit);
     }
     let seeds = |scenario: &Scenario| config.seeds.clone().unwrap_or(0..scenario.claims.seeds);
     let Some(mut scores) = selection.run(&seeds, jobs, interrupt)? else { return Ok(None) };

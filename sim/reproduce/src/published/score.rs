@@ -9,9 +9,9 @@ use kernel::claims::audit::rests_on;
 use kernel::claims::figure::{Figure, Printed};
 use kernel::claims::{Row, Simulated};
 use kernel::error::Error;
-use kernel::run::{TAX_MAX_PPM, tax};
+use kernel::run::POLL_OVERHEAD_MAX_PPM;
 use kernel::scenario::Scenario;
-use kernel::sweep::batch::{Measured, Runs};
+use kernel::sweep::batch::{MetricValues, Runs};
 
 pub(crate) type RunsByScenario = BTreeMap<String, Arc<Runs>>;
 
@@ -58,7 +58,10 @@ impl ScoredRow {
         seeds: &Range<u64>,
     ) -> Result<ScoredRow, Error> {
         let (simulated, mut verdict) = score(scenario, row, batch, seeds)?;
-        if batch.get(&scenario.name).is_some_and(|runs| tax_ppm(runs) > TAX_MAX_PPM) {
+        if batch
+            .get(&scenario.name)
+            .is_some_and(|runs| poll_overhead_ppm(runs) > POLL_OVERHEAD_MAX_PPM)
+        {
             verdict = Verdict::Nothing;
         }
         let charged = batch.get(&scenario.name).map(|runs| runs.charged()).unwrap_or_default();
@@ -78,12 +81,12 @@ impl ScoredRow {
             }
             (SimulatedValue::Medians(medians, _), Simulated::Order(_, Printed::Order(figures))) => {
                 let show = |(f, m): (&Figure, &f64)| f.show(*m);
-                let all: Vec<String> = figures.iter().zip(medians).map(show).collect();
-                (all.join(" -> "), "-".to_string())
+                let total: Vec<String> = figures.iter().zip(medians).map(show).collect();
+                (total.join(" -> "), "-".to_string())
             }
             (SimulatedValue::Setting(value), _) => (value.clone(), "-".to_string()),
-            (SimulatedValue::Missing(some, all), _) => {
-                (format!("in {some} of {all} seeds"), "-".to_string())
+            (SimulatedValue::Missing(present, total), _) => {
+                (format!("in {present} of {total} seeds"), "-".to_string())
             }
             _ => ("-".to_string(), "-".to_string()),
         }
@@ -102,8 +105,12 @@ impl ScoredRow {
 
 /// Returns the largest fraction of virtual time that any run spent on task polls, in parts per
 /// million.
-pub(super) fn tax_ppm(runs: &Runs) -> u64 {
-    runs.lines.values().map(|run| tax(run.polls, run.virtual_ns)).max().unwrap_or_default()
+pub(super) fn poll_overhead_ppm(runs: &Runs) -> u64 {
+    runs.results
+        .values()
+        .map(|run| kernel::run::poll_overhead_ppm(run.polls, run.virtual_ns))
+        .max()
+        .unwrap_or_default()
 }
 
 fn score(
@@ -112,10 +119,10 @@ fn score(
     batch: &RunsByScenario,
     seeds: &Range<u64>,
 ) -> Result<(SimulatedValue, Verdict), Error> {
-    let measured = |of: &str, name: &str, figure: &Figure| {
-        let runs = batch.get(of).cloned().unwrap_or_default();
-        let measured = runs.measure(name, seeds);
-        if let Measured::All(_, unit) = &measured
+    let measured = |source: &str, name: &str, figure: &Figure| {
+        let runs = batch.get(source).cloned().unwrap_or_default();
+        let measured = runs.metric(name, seeds);
+        if let MetricValues::Complete(_, unit) = &measured
             && !figure.dimension.fits(unit)
         {
             let place = &row.place;
@@ -135,28 +142,28 @@ fn score(
         }
         Simulated::Measure(name, printed) => {
             match measured(&scenario.name, name, printed.model())? {
-                Measured::Some(some, all) => {
-                    Ok((SimulatedValue::Missing(some, all), Verdict::Nothing))
+                MetricValues::Partial(present, total) => {
+                    Ok((SimulatedValue::Missing(present, total), Verdict::Nothing))
                 }
-                Measured::All(spread, unit) => {
-                    let times = if row.sized { scenario.head.scale as f64 } else { 1.0 };
-                    let spread = spread.times(times);
+                MetricValues::Complete(spread, unit) => {
+                    let scale = if row.sized { scenario.head.scale as f64 } else { 1.0 };
+                    let spread = spread.times(scale);
                     Ok((SimulatedValue::Spread(spread, unit), judged(printed, &spread)))
                 }
             }
         }
-        Simulated::Order(of, printed) => {
+        Simulated::Order(source, printed) => {
             let mut spreads = Vec::new();
-            let mut in_unit = String::new();
-            for (other, name) in of {
+            let mut order_unit = String::new();
+            for (other, name) in source {
                 let other = other.as_deref().unwrap_or(&scenario.name);
                 match measured(other, name, printed.model())? {
-                    Measured::Some(some, all) => {
-                        return Ok((SimulatedValue::Missing(some, all), Verdict::Nothing));
+                    MetricValues::Partial(present, total) => {
+                        return Ok((SimulatedValue::Missing(present, total), Verdict::Nothing));
                     }
-                    Measured::All(spread, unit) => {
+                    MetricValues::Complete(spread, unit) => {
                         spreads.push(spread);
-                        in_unit = unit;
+                        order_unit = unit;
                     }
                 }
             }
@@ -166,7 +173,7 @@ fn score(
             let printed: Vec<f64> = figures.iter().map(Figure::value).collect();
             let verdict = in_order(&printed, &spreads);
             let medians = spreads.iter().map(|spread| spread.p50).collect();
-            Ok((SimulatedValue::Medians(medians, in_unit), verdict))
+            Ok((SimulatedValue::Medians(medians, order_unit), verdict))
         }
     }
 }

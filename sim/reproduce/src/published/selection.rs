@@ -9,8 +9,8 @@ use kernel::claims::layout::named;
 use kernel::claims::{Row, Simulated};
 use kernel::error::{Error, join, worst};
 use kernel::scenario::Scenario;
-use kernel::session::{Session, known};
-use kernel::sweep::batch::{Order, Runs};
+use kernel::session::{Session, require_known};
+use kernel::sweep::batch::{BatchEntry, Runs};
 use report::interrupt::Interrupt;
 
 use super::score::{RunsByScenario, ScoredRow, Scores};
@@ -51,13 +51,13 @@ impl Selection<'_> {
         let names = session.library.scenario_names();
         let mut all = Vec::new();
         let mut sets = BTreeMap::new();
-        let mut load = |asked: &str| {
-            let scenario = session.scenario(asked, &[])?;
+        let mut load = |name_or_path: &str| {
+            let scenario = session.scenario(name_or_path, &[])?;
             if scale == Scale::Model || scenario.head.scale == 1 {
                 return Ok::<_, Error>(scenario);
             }
             let full = vec![("scale".to_string(), "1".to_string())];
-            let scenario = session.scenario(asked, &full)?;
+            let scenario = session.scenario(name_or_path, &full)?;
             sets.insert(scenario.name.clone(), full);
             Ok(scenario)
         };
@@ -79,30 +79,31 @@ impl Selection<'_> {
         let subject = subject.map(|subject| session.registry.report(subject).0);
         let wanted =
             subject.map(|subject| paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
-        if let Some(word) = wanted.filter(|_| paths.is_empty()) {
-            let words = reports.iter().chain(&names).map(String::as_str);
-            known(word, words, "unknown report or scenario")?;
+        if let Some(selected) = wanted.filter(|_| paths.is_empty()) {
+            let candidates = reports.iter().chain(&names).map(String::as_str);
+            require_known(selected, candidates, "unknown report or scenario")?;
         }
         let is_wanted = |s: &Scenario, row: &Row| {
-            wanted.is_none_or(|word| row.report == word || s.name == word)
+            wanted.is_none_or(|selected| row.report == selected || s.name == selected)
         };
         let mut rows = Vec::new();
         for scenario in &all {
-            let here = scenario.claims.rows.iter().filter(|row| is_wanted(scenario, row));
-            rows.extend(here.map(|row| (scenario.clone(), row.clone())));
+            let claimed = scenario.claims.rows.iter().filter(|row| is_wanted(scenario, row));
+            rows.extend(claimed.map(|row| (scenario.clone(), row.clone())));
         }
         if rows.is_empty() {
-            let of = wanted.map_or(String::new(), |word| format!(" of `{word}`"));
-            return Err(Error::usage(format!("no scenario claims a row{of}")));
+            let qualifier = wanted.map_or(String::new(), |selected| format!(" of `{selected}`"));
+            return Err(Error::usage(format!("no scenario claims a row{qualifier}")));
         }
-        let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut row_order: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in &reports {
             let (_, text) = session.library.document(name)?;
-            places.insert(name.clone(), named(&text).map(str::to_string).collect());
+            row_order.insert(name.clone(), named(&text).map(str::to_string).collect());
         }
         rows.sort_by_cached_key(|(_, row)| {
-            let place = places.get(&row.report).and_then(|p| p.iter().position(|r| *r == row.row));
-            (row.document.clone(), place.unwrap_or(usize::MAX))
+            let position =
+                row_order.get(&row.report).and_then(|p| p.iter().position(|r| *r == row.row));
+            (row.document.clone(), position.unwrap_or(usize::MAX))
         });
         Ok(Selection { session, all, paths, sets, rows, finished: RunsByScenario::new() })
     }
@@ -112,9 +113,9 @@ impl Selection<'_> {
         let mut names = BTreeSet::new();
         for (scenario, row) in &self.rows {
             match &row.simulated {
-                Simulated::Order(of, _) => {
+                Simulated::Order(operands, _) => {
                     let name = |(s, _): &(Option<String>, String)| s.clone();
-                    names.extend(of.iter().map(|o| name(o).unwrap_or(scenario.name.clone())));
+                    names.extend(operands.iter().map(|o| name(o).unwrap_or(scenario.name.clone())));
                 }
                 _ => {
                     names.insert(scenario.name.clone());
@@ -133,7 +134,7 @@ impl Selection<'_> {
     }
 
     /// Returns the name or path to load a scenario with.
-    pub fn locator<'a>(&'a self, name: &'a str) -> &'a str {
+    pub fn name_or_path<'a>(&'a self, name: &'a str) -> &'a str {
         self.paths.get(name).map_or(name, String::as_str)
     }
 
@@ -149,14 +150,14 @@ impl Selection<'_> {
         let mut orders = Vec::new();
         let mut reused = Vec::new();
         for (name, scenario) in &scenarios {
-            let naming = self.rows.iter().filter(|(s, row)| {
-                let Simulated::Order(of, _) = &row.simulated else { return s.name == *name };
-                s.name == *name || of.iter().any(|(other, _)| other.as_ref() == Some(name))
+            let referring_rows = self.rows.iter().filter(|(s, row)| {
+                let Simulated::Order(operands, _) = &row.simulated else { return s.name == *name };
+                s.name == *name || operands.iter().any(|(other, _)| other.as_ref() == Some(name))
             });
-            let ends = naming.map(|(s, _)| seeds(s).end);
+            let ends = referring_rows.map(|(s, _)| seeds(s).end);
             let range = seeds(scenario).start..ends.max().unwrap_or_default();
             let sets = self.sets.get(name).cloned().unwrap_or_default();
-            let order = Order::new(self.session, self.locator(name), sets, range)?;
+            let order = BatchEntry::new(self.session, self.name_or_path(name), sets, range)?;
             match self.reuse(name, &order) {
                 Some(runs) => reused.push((order, runs)),
                 None => orders.push(order),
@@ -166,7 +167,7 @@ impl Selection<'_> {
         let Some(all) = run_batch(self.session, name, &orders, jobs, interrupt)? else {
             return Ok(None);
         };
-        let all: Vec<(Order, Runs)> = orders.into_iter().zip(all).chain(reused).collect();
+        let all: Vec<(BatchEntry, Runs)> = orders.into_iter().zip(all).chain(reused).collect();
         let exit_code = worst(all.iter().map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
         let batch: RunsByScenario =
             all.into_iter().map(|(o, runs)| (o.scenario.name.clone(), Arc::new(runs))).collect();
@@ -178,7 +179,7 @@ impl Selection<'_> {
     }
 
     /// Returns the runs for `order` if `finished` already has all of them for the scenario `name`.
-    fn reuse(&self, name: &str, order: &Order) -> Option<Runs> {
+    fn reuse(&self, name: &str, order: &BatchEntry) -> Option<Runs> {
         self.finished.get(name).filter(|_| order.sets.is_empty())?.subset(order.seeds.clone())
     }
 

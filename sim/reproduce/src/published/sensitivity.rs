@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kernel::claims::accept::{elasticity, scaled};
 use kernel::claims::audit::uncertain;
 use kernel::error::Error;
-use kernel::sweep::batch::Order;
+use kernel::sweep::batch::BatchEntry;
 use report::interrupt::Interrupt;
 
 use super::score::{RunsByScenario, ScoredRow, Scores};
@@ -80,7 +80,12 @@ pub(super) fn sensitivity(
             for (side, percent) in STEPS.into_iter().enumerate() {
                 let Some((value, factor)) = scaled(&constant.value, percent) else { continue };
                 let key = format!("profile.{}.value", constant.name);
-                match Order::new(session, model.locator(name), vec![(key, value)], seeds.clone()) {
+                match BatchEntry::new(
+                    session,
+                    model.name_or_path(name),
+                    vec![(key, value)],
+                    seeds.clone(),
+                ) {
                     Ok(order) => {
                         orders.push(order);
                         steps.push(Perturbation {

@@ -7,51 +7,50 @@ use kernel::claims::Role;
 use kernel::claims::accept::Verdict;
 use kernel::claims::audit::Siblings;
 use kernel::claims::layout::{Layout, filled};
-use kernel::run::TAX_MAX_PPM;
+use kernel::run::POLL_OVERHEAD_MAX_PPM;
 use kernel::sweep::batch::Runs;
-use report::run::page::percent;
-use report::table::{row, short};
+use report::run::text::percent;
+use report::table::{row, truncated};
 use report::text::grouped;
 
-use super::score::{RunsByScenario, ScoredRow, tax_ppm};
+use super::score::{RunsByScenario, ScoredRow, poll_overhead_ppm};
 
 /// Summarises how many predicted rows have the verdict `inside`. A second line counts the rows with
 /// other roles.
 pub(crate) fn totals(rows: &[&ScoredRow]) -> String {
-    let of = |role: Role| rows.iter().filter(move |r| r.row.role == role);
-    let good = |role: Role| of(role).filter(|r| r.verdict.is_good()).count();
-    let close = |role: Role| match of(role).filter(|r| r.verdict == Verdict::Close).count() {
+    let with_role = |role: Role| rows.iter().filter(move |r| r.row.role == role);
+    let good = |role: Role| with_role(role).filter(|r| r.verdict.is_good()).count();
+    let close = |role: Role| match with_role(role).filter(|r| r.verdict == Verdict::Close).count() {
         0 => String::new(),
-        some => format!(", {some} close"),
+        count => format!(", {count} close"),
     };
     // Constants of different profiles are distinct, even if they have the same name.
     let mut fitted = BTreeSet::new();
-    for scored in of(Role::Fitted) {
+    for scored in with_role(Role::Fitted) {
         fitted.extend(scored.constants.iter().map(|c| (&scored.scenario.head.profile.0, c)));
     }
-    let orders = of(Role::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
+    let orders = with_role(Role::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
     let mut text = format!(
         "{}, {} fitted on {}, {} predicted, {} inside ({orders} of them orderings){}\n",
         host::human::counted(rows.len(), "rows"),
         host::human::counted(fitted.len(), "constants"),
-        host::human::counted(of(Role::Fitted).count(), "rows"),
-        of(Role::Predicted).count(),
-        of(Role::Predicted).count(),
+        host::human::counted(with_role(Role::Fitted).count(), "rows"),
+        with_role(Role::Predicted).count(),
         good(Role::Predicted),
         close(Role::Predicted)
     );
     let others = [Role::Fitted, Role::Charged, Role::Contradicted];
     let mut parts: Vec<String> = Vec::new();
-    for role in others.into_iter().filter(|role| of(*role).count() > 0) {
+    for role in others.into_iter().filter(|role| with_role(*role).count() > 0) {
         parts.push(format!(
             "{} {} ({} inside{})",
-            of(role).count(),
+            with_role(role).count(),
             role.word(),
             good(role),
             close(role)
         ));
     }
-    match of(Role::Input).count() {
+    match with_role(Role::Input).count() {
         0 => {}
         inputs => parts.push(format!("{inputs} input")),
     }
@@ -67,7 +66,7 @@ pub(crate) fn sibling_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for pair in pairs {
         for difference in &pair.differences {
-            let value = |v: &Option<String>| short(v.as_deref().unwrap_or("-"), 40);
+            let value = |v: &Option<String>| truncated(v.as_deref().unwrap_or("-"), 40);
             let change = format!("{} -> {}", value(&difference.here), value(&difference.there));
             rows.push(row([&pair.ill.name, &pair.other.name, &difference.key, &change]));
         }
@@ -82,7 +81,7 @@ pub(crate) fn sibling_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
 /// spent on task polls.
 pub(crate) fn run_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
     let line = |(name, runs): (&String, &Arc<Runs>)| {
-        let seeds = match (runs.lines.keys().next(), runs.lines.keys().last()) {
+        let seeds = match (runs.results.keys().next(), runs.results.keys().last()) {
             (Some(first), Some(last)) => format!("seeds {first}..{}", last + 1),
             _ => "no seeds".to_string(),
         };
@@ -97,13 +96,13 @@ pub(crate) fn run_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
             shown if shown == seeds_run => failed,
             shown => format!("{failed}; symptoms shown in {shown} of {seeds_run} seeds"),
         };
-        let taxed = match tax_ppm(runs) {
-            ppm if ppm > TAX_MAX_PPM => {
+        let overhead = match poll_overhead_ppm(runs) {
+            ppm if ppm > POLL_OVERHEAD_MAX_PPM => {
                 format!("poll overhead {}: too high for a verdict", percent(ppm))
             }
             ppm => format!("poll overhead {}", percent(ppm)),
         };
-        row([name, &seeds, &failed, &taxed])
+        row([name, &seeds, &failed, &overhead])
     };
     batch.iter().map(line).collect()
 }
@@ -125,15 +124,15 @@ pub(crate) fn fill(text: &str, rows: &[ScoredRow]) -> String {
 /// Formats the published and the simulated value, for example `353 -> 361.2 (inside)`.
 fn comparison(scored: &ScoredRow) -> String {
     let (simulated, _) = scored.formatted();
-    let word = match (scored.row.role, scored.verdict) {
+    let label = match (scored.row.role, scored.verdict) {
         (Role::Predicted, verdict) => verdict.word().to_string(),
         (role, Verdict::Nothing) => role.word().to_string(),
         (role, verdict) => format!("{}, {}", role.word(), verdict.word()),
     };
     let published = &scored.row.value;
     if published.contains("->") {
-        format!("[{published}] -> [{simulated}] ({word})")
+        format!("[{published}] -> [{simulated}] ({label})")
     } else {
-        format!("{published} -> {simulated} ({word})")
+        format!("{published} -> {simulated} ({label})")
     }
 }

@@ -9,7 +9,7 @@ use kernel::claims::accept::Verdict;
 use kernel::claims::layout::Layout;
 use kernel::claims::{Role, Row};
 use report::glossary::heads;
-use report::table::{explained, row, short, table, wrapped};
+use report::table::{row, table, truncated, with_row_notes, wrapped};
 use report::terminal::Paint;
 
 use super::fit::{Fit, FittedConstant};
@@ -65,20 +65,20 @@ pub fn diagnostics(result: &Reproduction<'_>) -> String {
     let program = result.selection.session.registry.program();
     let mut text = result.fit.as_ref().map(fitted_constants).unwrap_or_default();
     for (name, runs) in batch {
-        let scenario = quoted(result.selection.locator(name));
+        let scenario = quoted(result.selection.name_or_path(name));
         for failed in runs.tally.failures.iter().take(FAILURES_MAX) {
             text.push_str(&format!(
                 "failed: {program} run {scenario} --seed {}   # {}, {}\n",
-                failed.seed, failed.what, failed.check
+                failed.seed, failed.class, failed.check
             ));
         }
     }
-    for (name, runs) in batch.iter().filter(|(_, runs)| runs.spent.wall >= SLOW_RUN) {
-        let seconds = runs.spent.wall.as_secs_f64();
-        let memory = host::human::bytes(runs.spent.memory);
+    for (name, runs) in batch.iter().filter(|(_, runs)| runs.peak_usage.wall >= SLOW_RUN) {
+        let seconds = runs.peak_usage.wall.as_secs_f64();
+        let memory = host::human::bytes(runs.peak_usage.memory);
         text.push_str(&format!("{name}: a run takes up to {seconds:.1} s and {memory}\n"));
     }
-    let runs: usize = batch.values().map(|runs| runs.lines.len()).sum();
+    let runs: usize = batch.values().map(|runs| runs.results.len()).sum();
     let seconds = result.elapsed.as_secs_f64();
     let scenarios = host::human::counted(batch.len(), "scenarios");
     text + &format!("{scenarios}, {}, {seconds:.1} s\n", host::human::counted(runs, "runs"))
@@ -102,18 +102,25 @@ fn row_table(rows: &[&ScoredRow], paint: Paint) -> String {
         vec![row(const { heads(["row", "report", "simulated", "p5..p95", "role", "verdict"]) })];
     for scored in rows {
         let (simulated, interval) = scored.formatted();
-        let word = scored.verdict.word();
+        let label = scored.verdict.word();
         let verdict = match (scored.row.role, scored.verdict) {
-            (_, Verdict::Nothing) => word.to_string(),
-            (_, good) if good.is_good() => paint.good(word),
-            (Role::Contradicted, _) | (_, Verdict::Close) => paint.warn(word),
-            _ => paint.bad(word),
+            (_, Verdict::Nothing) => label.to_string(),
+            (_, good) if good.is_good() => paint.good(label),
+            (Role::Contradicted, _) | (_, Verdict::Close) => paint.warn(label),
+            _ => paint.bad(label),
         };
         let Row { row: name, value, role, .. } = &scored.row;
-        cells.push(row([name, value, &short(&simulated, 44), &interval, role.word(), &verdict]));
+        cells.push(row([
+            name,
+            value,
+            &truncated(&simulated, 44),
+            &interval,
+            role.word(),
+            &verdict,
+        ]));
     }
     let claims = rows.iter().map(|scored| wrapped(&scored.row.claim, 6, 108));
-    explained(&table(cells, 2, None), std::iter::once(String::new()).chain(claims))
+    with_row_notes(&table(cells, 2, None), std::iter::once(String::new()).chain(claims))
 }
 
 fn notes(rows: &[&ScoredRow]) -> String {
@@ -128,17 +135,18 @@ fn notes(rows: &[&ScoredRow]) -> String {
 fn explanation_list(selection: &Selection<'_>, report: &str, rows: &[ScoredRow]) -> String {
     let claimed: Vec<&Row> = selection.all.iter().flat_map(|s| &s.claims.rows).collect();
     let claimed: Vec<&Row> = claimed.into_iter().filter(|r| r.report == report).collect();
-    let here = rows.iter().filter(|r| r.row.report == report).count();
-    let layout = selection.session.library.document(report).ok().filter(|_| here == claimed.len());
+    let selected = rows.iter().filter(|r| r.row.report == report).count();
+    let layout =
+        selection.session.library.document(report).ok().filter(|_| selected == claimed.len());
     let layout = layout.and_then(|(file, text)| Layout::read(&file, &text, &claimed).ok());
     let Some(layout) = layout.filter(|l| !l.explanations.is_empty()) else {
         return String::new();
     };
     let mut text = "\nExplanations\n".to_string();
-    for [of, says, holds] in explanations(&layout, rows) {
-        text.push_str(&format!("  {of}\n"));
-        text.push_str(&wrapped(&format!("the report's reason: {says}"), 4, 108));
-        text.push_str(&wrapped(&format!("cause in simulation: {holds}"), 4, 108));
+    for [subject, reason, mechanism] in explanations(&layout, rows) {
+        text.push_str(&format!("  {subject}\n"));
+        text.push_str(&wrapped(&format!("the report's reason: {reason}"), 4, 108));
+        text.push_str(&wrapped(&format!("cause in simulation: {mechanism}"), 4, 108));
     }
     text
 }
@@ -155,8 +163,8 @@ fn elasticity_table(sensitivity: &Sensitivity, rows: &[ScoredRow]) -> String {
         row([&format!("c{}", i + 1), name, &format!("in {profile}")])
     };
     text.push_str(&table(sensitivity.constants.iter().enumerate().map(legend).collect(), 2, None));
-    let heads = (1..=sensitivity.constants.len()).map(|i| format!("c{i}"));
-    let mut cells = vec![std::iter::once("row".to_string()).chain(heads).collect::<Vec<_>>()];
+    let headings = (1..=sensitivity.constants.len()).map(|i| format!("c{i}"));
+    let mut cells = vec![std::iter::once("row".to_string()).chain(headings).collect::<Vec<_>>()];
     for scored in rows {
         let cell = |c: &ConstantId| match sensitivity.elasticity(c, scored) {
             None => "-".to_string(),

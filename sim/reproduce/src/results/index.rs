@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
-use report::run::page::asked_for;
-use report::table::short;
+use report::run::text::listed_metrics;
+use report::table::truncated;
 
 use super::markdown::markdown_table;
 
 /// The number of metrics to list for a scenario without symptoms.
-const FIGURES_MAX: usize = 3;
+const METRICS_MAX: usize = 3;
 /// The maximum length of a study's result in the index, in characters.
 const WIDTH: usize = 200;
 
@@ -28,40 +28,44 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
          term or metric.\n",
         session.registry.program()
     );
-    let mut part = |title: &str, heads: [&str; 3], rows: Vec<[String; 3]>| {
+    let mut section = |title: &str, headings: [&str; 3], rows: Vec<[String; 3]>| {
         if !rows.is_empty() {
             let rows: Vec<Vec<String>> = rows.into_iter().map(Vec::from).collect();
-            text.push_str(&format!("\n## {title}\n\n{}", markdown_table(&heads, &rows)));
+            text.push_str(&format!("\n## {title}\n\n{}", markdown_table(&headings, &rows)));
         }
     };
     let library = &session.library;
     let report = |name: String| {
         let file = format!("{name}.md");
         let title = library.document_title(&name);
-        [link(&name, &file), title.unwrap_or_default(), closing(&read(&file))]
+        [link(&name, &file), title.unwrap_or_default(), totals_line(&read(&file))]
     };
     let reports = library.document_names().into_iter().map(report).collect();
-    part("Published reports compared with simulation", ["file", "report", "result"], reports);
+    section("Published reports compared with simulation", ["file", "report", "result"], reports);
     let study = |name: String| {
         let file = format!("studies/{name}.txt");
-        [link(&name, &file), library.study_title(&name).unwrap_or_default(), answer(&read(&file))]
+        [
+            link(&name, &file),
+            library.study_title(&name).unwrap_or_default(),
+            study_result(&read(&file)),
+        ]
     };
     let studies = library.study_names().into_iter().map(study).collect();
-    part("Studies: one question across many settings", ["file", "question", "result"], studies);
-    let cure = |s: &Scenario| s.shows.as_ref().and_then(|shows| shows.cure.clone());
-    let cures: BTreeSet<String> = all.iter().filter_map(|s| cure(s)).collect();
+    section("Studies: one question across many settings", ["file", "question", "result"], studies);
+    let fix = |s: &Scenario| s.shows.as_ref().and_then(|shows| shows.cure.clone());
+    let fixes: BTreeSet<String> = all.iter().filter_map(|s| fix(s)).collect();
     for node in &session.registry.nodes {
-        let told = |s: &&Arc<Scenario>| {
+        let has_page = |s: &&Arc<Scenario>| {
             s.cluster.node.0 == node.word && dir.join(format!("{}.txt", s.name)).exists()
         };
-        let shown =
-            all.iter().filter(told).filter(|s| !cures.contains(&s.name) || s.shows.is_some());
+        let listed =
+            all.iter().filter(has_page).filter(|s| !fixes.contains(&s.name) || s.shows.is_some());
         let row = |s: &Arc<Scenario>| {
             let file = format!("{}.txt", s.name);
-            [link(&s.name, &file), s.head.title.0.clone(), figures(s, cure(s), &read(&file))]
+            [link(&s.name, &file), s.head.title.0.clone(), scenario_result(s, fix(s), &read(&file))]
         };
         let title = format!("Scenarios for the `{}` node", node.word);
-        part(&title, ["file", "description", "result"], shown.map(row).collect());
+        section(&title, ["file", "description", "result"], listed.map(row).collect());
     }
     text
 }
@@ -71,54 +75,60 @@ fn link(name: &str, file: &str) -> String {
 }
 
 /// Returns the totals line of a report's page.
-fn closing(page: &str) -> String {
+fn totals_line(page: &str) -> String {
     let has_rows = |line: &str| line.contains(" rows, ") || line.contains(" row, ");
     let line = page.lines().find(|line| has_rows(line) && line.contains(" predicted"));
     line.unwrap_or("-").trim().to_string()
 }
 
 /// Returns the first sentence of a study's conclusions or, if it has none, its number of cells.
-fn answer(page: &str) -> String {
-    let heads = ["\n  recommended\n", "\n  deciding parameters\n"];
-    let told: Vec<&str> = heads.iter().flat_map(|head| page.split(head).skip(1)).collect();
-    let Some(first) = told.first() else {
+fn study_result(page: &str) -> String {
+    let headings = ["\n  recommended\n", "\n  deciding parameters\n"];
+    let conclusions: Vec<&str> =
+        headings.iter().flat_map(|heading| page.split(heading).skip(1)).collect();
+    let Some(first) = conclusions.first() else {
         let cells = page.lines().find(|line| line.contains(" cells, seeds "));
         let cells = cells.and_then(|line| line.split_once("   "));
         return cells.map_or("-", |(_, cells)| cells).trim().to_string();
     };
-    let whole = first.split("\n\n").next().unwrap_or_default();
-    let whole = whole.split_whitespace().collect::<Vec<_>>().join(" ");
-    let sentence = whole.split_once(". ").map_or(whole.trim_end_matches('.'), |(first, _)| first);
-    let more = if told.len() > 1 { format!("; {} more", told.len() - 1) } else { String::new() };
-    format!("{}{more}", short(sentence, WIDTH))
+    let paragraph = first.split("\n\n").next().unwrap_or_default();
+    let paragraph = paragraph.split_whitespace().collect::<Vec<_>>().join(" ");
+    let sentence =
+        paragraph.split_once(". ").map_or(paragraph.trim_end_matches('.'), |(first, _)| first);
+    let more = if conclusions.len() > 1 {
+        format!("; {} more", conclusions.len() - 1)
+    } else {
+        String::new()
+    };
+    format!("{}{more}", truncated(sentence, WIDTH))
 }
 
 /// Formats the metrics of a scenario's symptoms, with and without its fix. A scenario without
 /// symptoms gets its first few metrics.
-fn figures(scenario: &Scenario, cure: Option<String>, page: &str) -> String {
-    let measures = measures(page);
+fn scenario_result(scenario: &Scenario, fix: Option<String>, page: &str) -> String {
+    let metrics = parse_metrics(page);
     let symptoms = scenario.shows.iter().flat_map(|shows| &shows.symptoms);
-    let told = symptoms.map(|(_, symptom)| match symptom {
+    let parts = symptoms.map(|(_, symptom)| match symptom {
         Symptom::Violates(check) => format!("`{check}` fails"),
-        Symptom::Measured { name, .. } => match measures.get(name.as_str()).map(Vec::as_slice) {
-            Some([here, there]) if cure.is_some() => format!("{name} {here} (with fix: {there})"),
-            Some([here, ..]) => format!("{name} {here}"),
+        Symptom::Measured { name, .. } => match metrics.get(name.as_str()).map(Vec::as_slice) {
+            Some([value, fixed]) if fix.is_some() => format!("{name} {value} (with fix: {fixed})"),
+            Some([value, ..]) => format!("{name} {value}"),
             _ => name.clone(),
         },
     });
-    let mut told: Vec<String> = told.collect();
-    if told.is_empty() {
-        let figure = |name: &str| Some(format!("{name} {}", measures.get(name)?.first()?));
-        told = asked_for(scenario).into_iter().filter_map(figure).take(FIGURES_MAX).collect();
+    let mut parts: Vec<String> = parts.collect();
+    if parts.is_empty() {
+        let metric = |name: &str| Some(format!("{name} {}", metrics.get(name)?.first()?));
+        parts = listed_metrics(scenario).into_iter().filter_map(metric).take(METRICS_MAX).collect();
     }
-    let cure = cure
-        .map_or(String::new(), |cure| format!("; fix: {}", link(&cure, &format!("{cure}.txt"))));
-    format!("{}{cure}", told.join("; "))
+    let fix =
+        fix.map_or(String::new(), |fix| format!("; fix: {}", link(&fix, &format!("{fix}.txt"))));
+    format!("{}{fix}", parts.join("; "))
 }
 
 /// Parses the metrics table of a scenario's page. Maps each name to its value, followed by its
 /// value with the fix, if any.
-fn measures(page: &str) -> BTreeMap<&str, Vec<&str>> {
+fn parse_metrics(page: &str) -> BTreeMap<&str, Vec<&str>> {
     let lines = page.lines().skip_while(|line| !line.starts_with("  metrics ")).skip(1);
     let rows = lines.take_while(|line| !line.is_empty()).filter_map(|line| {
         let mut cells = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty());
@@ -135,18 +145,18 @@ mod tests {
     fn results_are_parsed_from_pages() {
         let page = "x\n\n  metrics   this run   fix\n  acks        500     510\n\
                     \x20 late   1.5 ms  0.1 ms\n\n  cost\n";
-        let found = measures(page);
+        let metrics = parse_metrics(page);
         assert_eq!(
-            (&found["acks"], &found["late"]),
+            (&metrics["acks"], &metrics["late"]),
             (&vec!["500", "510"], &vec!["1.5 ms", "0.1 ms"])
         );
         assert_eq!(
-            closing("# T\n\n9 rows, 1 constants, 5 predicted  \n"),
+            totals_line("# T\n\n9 rows, 1 constants, 5 predicted  \n"),
             "9 rows, 1 constants, 5 predicted"
         );
-        assert_eq!(answer("s   3 cells, seeds 0..5\n"), "3 cells, seeds 0..5");
+        assert_eq!(study_result("s   3 cells, seeds 0..5\n"), "3 cells, seeds 0..5");
         let advice = "s\n\n  recommended\n    heartbeat 75 ms. The next\n    best is worse.\n\n\
                       \x20 recommended\n    b.\n";
-        assert_eq!(answer(advice), "heartbeat 75 ms; 1 more");
+        assert_eq!(study_result(advice), "heartbeat 75 ms; 1 more");
     }
 }

@@ -1,13 +1,13 @@
 //! Markdown tables.
 
-pub(super) fn markdown_table(heads: &[&str], rows: &[Vec<String>]) -> String {
+pub(super) fn markdown_table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let line = |cells: &mut dyn Iterator<Item = &str>| {
         let cells: Vec<String> =
             cells.map(|cell| cell.replace('|', "\\|").replace('\n', " ")).collect();
         format!("| {} |\n", cells.join(" | "))
     };
-    let mut text = line(&mut heads.iter().copied());
-    text.push_str(&line(&mut heads.iter().map(|_| "---")));
+    let mut text = line(&mut headings.iter().copied());
+    text.push_str(&line(&mut headings.iter().map(|_| "---")));
     rows.iter().for_each(|row| text.push_str(&line(&mut row.iter().map(String::as_str))));
     text
 }

@@ -28,13 +28,13 @@ use crate::published::selection::{Scale, Selection};
 use crate::published::summary::{explanations, fill, run_rows, sibling_rows, totals};
 
 /// The number of seeds per scenario that `--check` runs.
-const CHECKED: u64 = 2;
+const CHECKED_SEEDS: u64 = 2;
 /// The heading of the section that `--check` compares.
-const SECTION: &str = "## Quick check with the first seeds";
+const CHECKED_HEADING: &str = "## Quick check with the first seeds";
 
 /// Whether to regenerate a page's full-scale tables, which takes minutes.
 #[derive(Clone, Copy)]
-pub(super) enum Tables {
+pub(super) enum TablePolicy {
     Keep,
     KeepUnlessClaimsChanged,
     Generate,
@@ -46,7 +46,7 @@ pub(super) fn report_page(
     session: &Session,
     name: &str,
     committed: &str,
-    tables: Tables,
+    tables: TablePolicy,
     finished: &RunsByScenario,
     interrupt: &Interrupt,
 ) -> Result<Option<String>, Error> {
@@ -56,19 +56,19 @@ pub(super) fn report_page(
     let rows: Vec<&Row> = model.rows.iter().map(|(_, row)| row).collect();
     let layout =
         Layout::read(&file, &text, &rows).map_err(|problems| Error::data(join(&problems)))?;
-    let few = |s: &Scenario| 0..s.claims.seeds.min(CHECKED);
-    let Some(checked) = model.run(&few, jobs(None), interrupt)? else { return Ok(None) };
+    let checked_seeds = |s: &Scenario| 0..s.claims.seeds.min(CHECKED_SEEDS);
+    let Some(checked) = model.run(&checked_seeds, jobs(None), interrupt)? else { return Ok(None) };
     let section = checked_section(&text, &checked);
     let keep = match tables {
-        Tables::Keep => true,
+        TablePolicy::Keep => true,
         // The section's first paragraph has the hash of the layout and the claims.
-        Tables::KeepUnlessClaimsChanged => {
+        TablePolicy::KeepUnlessClaimsChanged => {
             section.split("\n\n").nth(1).is_some_and(|paragraph| committed.contains(paragraph))
         }
-        Tables::Generate => false,
+        TablePolicy::Generate => false,
     };
     if keep {
-        let above = committed.split_once(SECTION).map_or(committed, |(above, _)| above);
+        let above = committed.split_once(CHECKED_HEADING).map_or(committed, |(above, _)| above);
         return Ok(Some(format!("{above}{section}")));
     }
     let full = Selection::new(session, Some(name), Scale::Full)?;
@@ -125,17 +125,17 @@ fn all_rows(scores: &Scores) -> String {
         let claim = &r.row.claim;
         let value = &r.row.value;
         let note = &r.row.note;
-        let words = [r.row.provenance.word(), r.row.role.word()];
-        let rests = r.constants.join(", ");
+        let labels = [r.row.provenance.word(), r.row.role.word()];
+        let constants = r.constants.join(", ");
         let cells: [&str; 10] = [
             &r.row.row,
             claim,
             value,
             &simulated,
             &interval,
-            words[0],
-            words[1],
-            &rests,
+            labels[0],
+            labels[1],
+            &constants,
             r.verdict.word(),
             note,
         ];
@@ -167,7 +167,7 @@ fn checked_section(layout: &str, scores: &Scores) -> String {
     }
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
     let heads = const { heads(["row", "report", "simulated", "p5..p95", "verdict"]) };
-    let Range { start, end } = 0..CHECKED;
+    let Range { start, end } = 0..CHECKED_SEEDS;
     let scales: BTreeSet<u64> = scores.rows.iter().map(|r| r.scenario.head.scale).collect();
     let models: String = scales
         .iter()
@@ -175,7 +175,7 @@ fn checked_section(layout: &str, scores: &Scores) -> String {
         .map(|scale| format!(" Scaled-down scenarios run at their reduced size, 1:{scale}."))
         .collect();
     format!(
-        "{SECTION}\n\nSeeds {start}..{end} of each scenario, which `update-results --check` \
+        "{CHECKED_HEADING}\n\nSeeds {start}..{end} of each scenario, which `update-results --check` \
          reruns. The hash of the layout and claims is {}.{models}\n\n{}",
         short_hash(inputs.as_bytes()),
         markdown_table(&heads, &lines)
@@ -185,8 +185,8 @@ fn checked_section(layout: &str, scores: &Scores) -> String {
 fn render(table: &Table, rows: &[ScoredRow]) -> String {
     let cells = |line: &Vec<String>| line.iter().map(|cell| fill(cell, rows)).collect();
     let lines: Vec<Vec<String>> = table.rows.iter().map(cells).collect();
-    let heads: Vec<&str> = table.columns.iter().map(String::as_str).collect();
-    let mut text = markdown_table(&heads, &lines);
+    let headings: Vec<&str> = table.columns.iter().map(String::as_str).collect();
+    let mut text = markdown_table(&headings, &lines);
     for line in &table.below {
         text.push_str(&format!("\n{}\n", fill(line, rows)));
     }

@@ -10,9 +10,9 @@ use kernel::outcome::Examined;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use kernel::sweep::batch::{Order, Runs};
+use kernel::sweep::batch::{BatchEntry, Runs};
 use report::interrupt::Interrupt;
-use report::run::page::{Digest, Figures, Page};
+use report::run::text::{Digest, MetricFilter, RunReport};
 use report::sweep::Summary;
 use report::terminal::Paint;
 
@@ -43,28 +43,28 @@ pub(super) fn scenario_page(
         kernel::run::examine(scenario, session.registry, &options, Default::default())
             .map_err(Error::data)
     };
-    let cure = session.cure(scenario)?;
-    let (outcome, cure) = std::thread::scope(|scope| {
-        let cure = cure.map(|cure| scope.spawn(move || run(&cure, Trace::Off)));
+    let fix = session.fix(scenario)?;
+    let (outcome, fix) = std::thread::scope(|scope| {
+        let fix = fix.map(|fix| scope.spawn(move || run(&fix, Trace::Off)));
         let outcome = run(scenario, Trace::Short);
-        (outcome, cure.map(|cure| cure.join().expect("a run catches its own panics")))
+        (outcome, fix.map(|fix| fix.join().expect("a run catches its own panics")))
     });
     let Examined { outcome, evidence, .. } = outcome?;
-    let cure = cure.transpose()?.map(|cure| cure.outcome);
+    let fix = fix.transpose()?.map(|fix| fix.outcome);
     session.check_columns(scenario, &outcome)?;
-    let page = Page {
+    let page = RunReport {
         evidence: &evidence,
-        cure: cure.as_ref(),
+        fix: fix.as_ref(),
         paint: Paint::Off,
         digest: Digest::Masked,
-        figures: Figures::Asked,
-        ..Page::new(session, &scenario.name, scenario, &outcome)
+        metrics: MetricFilter::Listed,
+        ..RunReport::new(session, &scenario.name, scenario, &outcome)
     };
-    let order = Order::new(session, &scenario.name, Vec::new(), seeds(scenario))?;
+    let order = BatchEntry::new(session, &scenario.name, Vec::new(), seeds(scenario))?;
     let runs =
         run_batch(session, &scenario.name, std::slice::from_ref(&order), workers, interrupt)?;
     let Some(runs) = runs.and_then(|mut runs| runs.pop()) else { return Ok(None) };
-    let lines = runs.lines.clone();
+    let lines = runs.results.clone();
     let result = order.summary(session, runs)?;
     let exit_code = result.exit_code();
     let summary = Summary(&result);
@@ -76,7 +76,7 @@ pub(super) fn scenario_page(
         scenario.name,
         summary.body(Paint::Off)
     );
-    Ok(Some(ScenarioPage { text, exit_code, runs: Runs { lines, ..Runs::default() } }))
+    Ok(Some(ScenarioPage { text, exit_code, runs: Runs { results: lines, ..Runs::default() } }))
 }
 
 /// Returns the seeds to summarise.

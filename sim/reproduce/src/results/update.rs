@@ -7,15 +7,15 @@ use std::sync::atomic::Ordering;
 
 use kernel::error::Error;
 use kernel::outcome::exit;
-use kernel::parallel::{each, jobs};
+use kernel::parallel::{for_each, jobs};
 use kernel::scenario::Scenario;
-use kernel::session::{Session, known};
+use kernel::session::{Session, require_known};
 use report::interrupt::Interrupt;
 use report::progress::Progress;
 
 use super::directory::{Change, ResultsDir, orphans};
 use super::index::index;
-use super::report_page::{Tables, report_page};
+use super::report_page::{TablePolicy, report_page};
 use super::scenario_page::{ScenarioPage, scenario_page};
 use super::study_page::update_studies;
 use crate::published::score::RunsByScenario;
@@ -58,12 +58,12 @@ pub fn update(
     let studies = session.library.study_names();
     let others = reports.iter().chain(&studies).map(String::as_str);
     let existing: Vec<&str> = all.iter().map(|s| s.name.as_str()).chain(others).collect();
-    let asked: Vec<&str> =
+    let selected: Vec<&str> =
         config.names.iter().map(|name| session.registry.report(name).0).collect();
-    for name in &asked {
-        known(name, existing.iter().copied(), "unknown scenario, study or report")?;
+    for name in &selected {
+        require_known(name, existing.iter().copied(), "unknown scenario, study or report")?;
     }
-    let is_selected = |name: &str| asked.is_empty() || asked.contains(&name);
+    let is_selected = |name: &str| selected.is_empty() || selected.contains(&name);
     let (with_page, without_page): (Vec<_>, Vec<_>) = all
         .iter()
         .filter(|s| is_selected(&s.name))
@@ -78,11 +78,11 @@ pub fn update(
         let file = format!("{name}.md");
         let committed = fs::read_to_string(dir.path.join(&file)).unwrap_or_default();
         let tables = if config.check {
-            Tables::Keep
-        } else if asked.is_empty() {
-            Tables::KeepUnlessClaimsChanged
+            TablePolicy::Keep
+        } else if selected.is_empty() {
+            TablePolicy::KeepUnlessClaimsChanged
         } else {
-            Tables::Generate
+            TablePolicy::Generate
         };
         let Some(text) = report_page(session, name, &committed, tables, &finished, interrupt)?
         else {
@@ -97,10 +97,10 @@ pub fn update(
             scenario.name
         ));
     }
-    update_studies(session, &asked, &mut dir)?;
+    update_studies(session, &selected, &mut dir)?;
     dir.put(INDEX, &index(session, &all, &dir.path))?;
     pages.insert(INDEX.to_string());
-    if asked.is_empty() {
+    if selected.is_empty() {
         for file in orphans(&dir.path, &pages)? {
             if file.ends_with(".txt") || file.ends_with(".md") {
                 session.note(&format!(
@@ -150,7 +150,7 @@ fn update_scenarios(
     };
     let workers = (jobs(None) / scenarios.len().max(1)).max(1);
     let generate = |i: usize| scenario_page(session, scenarios[i], workers, interrupt);
-    each(scenarios.len(), jobs(None), &|| interrupt.is_stopped(), generate, |i, page| {
+    for_each(scenarios.len(), jobs(None), &|| interrupt.is_stopped(), generate, |i, page| {
         // A cancelled page is not an error. If another page caused the cancellation, that page
         // reports the error.
         if let Err(error) =

@@ -38,7 +38,7 @@ impl Dimension {
 /// The grades, in order of their values 1, 2 and 3.
 const GRADES: [&str; 3] = ["Poor", "Good", "Excellent"];
 /// The unit of a figure that is a grade.
-const GRADE: &str = "grade";
+const GRADE_UNIT: &str = "grade";
 
 /// One printed figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Figure {
 impl Figure {
     /// Parses a number with its unit.
     pub fn parse(text: &str) -> Result<Figure, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "`{text}` is not a figure; write it as printed, for example 4.9, 942MB or 268ms"
             )
@@ -66,51 +66,52 @@ impl Figure {
         let text = text.trim();
         if let Some(at) = GRADES.iter().position(|grade| *grade == text) {
             let digits = at as u64 + 1;
-            let unit = GRADE.to_string();
+            let unit = GRADE_UNIT.to_string();
             let dimension = Dimension::Number;
             return Ok(Figure { digits, places: 0, unit, scale: 1, dimension });
         }
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
         let number = &text[..end];
         let unit = text[end..].trim();
-        let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() || part.contains('.') || number.ends_with('.') || number.len() > 16 {
-            return Err(wrong());
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        if whole.is_empty() || fraction.contains('.') || number.ends_with('.') || number.len() > 16
+        {
+            return Err(invalid());
         }
-        let digits = format!("{whole}{part}").parse().map_err(|_| wrong())?;
-        let one = format!("1{unit}");
-        let (scale, dimension) = match (parse_duration(&one), parse_size(&one)) {
+        let digits = format!("{whole}{fraction}").parse().map_err(|_| invalid())?;
+        let one_unit = format!("1{unit}");
+        let (scale, dimension) = match (parse_duration(&one_unit), parse_size(&one_unit)) {
             _ if matches!(unit, "" | "x" | "/s") => (1, Dimension::Number),
             _ if unit == "K" => (1000, Dimension::Number),
             _ if unit == "%" => (1, Dimension::Number),
             (Ok(time), _) => (nanos(time), Dimension::Time),
             (_, Ok(size)) => (size.0, Dimension::Bytes),
-            _ => return Err(format!("{} (unknown unit `{unit}`)", wrong())),
+            _ => return Err(format!("{} (unknown unit `{unit}`)", invalid())),
         };
-        let places = part.len() as u32 + if unit == "%" { 2 } else { 0 };
+        let places = fraction.len() as u32 + if unit == "%" { 2 } else { 0 };
         Ok(Figure { digits, places, unit: unit.to_string(), scale, dimension })
     }
 
     /// Converts a count of half-steps of the last printed digit to the unit of comparison.
-    fn halves(&self, halves: i128) -> f64 {
-        let per = if self.dimension == Dimension::Time { 1_000_000 } else { 1 };
-        let below = 2 * 10_i128.pow(self.places) * per;
-        (halves * i128::from(self.scale)) as f64 / below as f64
+    fn half_steps_to_value(&self, half_steps: i128) -> f64 {
+        let divisor = if self.dimension == Dimension::Time { 1_000_000 } else { 1 };
+        let denominator = 2 * 10_i128.pow(self.places) * divisor;
+        (half_steps * i128::from(self.scale)) as f64 / denominator as f64
     }
 
     /// The figure's value in milliseconds, in bytes or as a plain number.
     pub fn value(&self) -> f64 {
-        self.halves(2 * i128::from(self.digits))
+        self.half_steps_to_value(2 * i128::from(self.digits))
     }
 
     /// The lowest value that rounds to this figure.
     pub fn low(&self) -> f64 {
-        self.halves(2 * i128::from(self.digits) - 1)
+        self.half_steps_to_value(2 * i128::from(self.digits) - 1)
     }
 
     /// The highest value that rounds to this figure.
     pub fn high(&self) -> f64 {
-        self.halves(2 * i128::from(self.digits) + 1)
+        self.half_steps_to_value(2 * i128::from(self.digits) + 1)
     }
 
     /// Returns the value of a plain number, or an error for a time or a size.
@@ -124,15 +125,15 @@ impl Figure {
     /// Formats `value` in this figure's unit, with one more decimal place and at least three
     /// significant digits.
     pub fn show(&self, value: f64) -> String {
-        if self.unit == GRADE {
+        if self.unit == GRADE_UNIT {
             let at = (value.round() as usize).clamp(1, GRADES.len()) - 1;
             return GRADES[at].to_string();
         }
-        let per = if self.dimension == Dimension::Time { 1e6 } else { 1.0 };
+        let factor = if self.dimension == Dimension::Time { 1e6 } else { 1.0 };
         let percent = self.unit == "%";
-        let value = value * per / self.scale as f64 * if percent { 100.0 } else { 1.0 };
-        let counts = self.dimension == Dimension::Number && self.scale == 1 && !percent;
-        let whole = counts && self.places == 0 && value.fract() == 0.0;
+        let value = value * factor / self.scale as f64 * if percent { 100.0 } else { 1.0 };
+        let is_count = self.dimension == Dimension::Number && self.scale == 1 && !percent;
+        let whole = is_count && self.places == 0 && value.fract() == 0.0;
         if value == 0.0 || whole {
             return format!("{value:.0}{}", self.unit);
         }
@@ -165,8 +166,8 @@ impl Printed {
         if text.contains("->") {
             let figures: Vec<Figure> =
                 text.split("->").map(Figure::parse).collect::<Result<_, _>>()?;
-            let alike = figures.iter().all(|f| f.dimension == figures[0].dimension);
-            if !alike {
+            let same_dimension = figures.iter().all(|f| f.dimension == figures[0].dimension);
+            if !same_dimension {
                 return Err(format!(
                     "`{text}`: all figures of an ordering must have one kind of unit"
                 ));
@@ -186,8 +187,9 @@ impl Printed {
             return Ok(Printed::One(Figure::parse(text)?));
         };
         let to = Figure::parse(to)?;
-        let bare = from.trim().ends_with(|c: char| c.is_ascii_digit());
-        let from = if bare { format!("{}{}", from.trim(), to.unit) } else { from.to_string() };
+        let lacks_unit = from.trim().ends_with(|c: char| c.is_ascii_digit());
+        let from =
+            if lacks_unit { format!("{}{}", from.trim(), to.unit) } else { from.to_string() };
         let from = Figure::parse(&from)?;
         if from.dimension != to.dimension || from.value() >= to.value() {
             return Err(format!("`{text}`: a range must be ascending and have one kind of unit"));
@@ -216,15 +218,19 @@ impl Printed {
 
 /// Whether a report's value and a scenario's effective value are the same quantity, possibly in
 /// different units.
-pub fn same(document: &str, in_force: &str) -> bool {
-    fn both<T: PartialEq>(a: &str, b: &str, parse: impl Fn(&str) -> Result<T, String>) -> bool {
+pub fn same(published: &str, effective: &str) -> bool {
+    fn parse_equal<T: PartialEq>(
+        a: &str,
+        b: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> bool {
         matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
     }
-    document.trim() == in_force.trim()
-        || both(document, in_force, host::unit::parse_span)
-        || both(document, in_force, parse_size)
-        || both(document, in_force, host::unit::parse_rate)
-        || both(document, in_force, |text| Figure::parse(text)?.number())
+    published.trim() == effective.trim()
+        || parse_equal(published, effective, host::unit::parse_span)
+        || parse_equal(published, effective, parse_size)
+        || parse_equal(published, effective, host::unit::parse_rate)
+        || parse_equal(published, effective, |text| Figure::parse(text)?.number())
 }
 
 #[cfg(test)]

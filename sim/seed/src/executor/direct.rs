@@ -9,11 +9,11 @@ use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 
-use super::turn::turn;
+use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, Report};
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{READY, Ready, Runner};
+use crate::ready::{READY, RunQueue, Runner};
 use crate::shared::Shared;
 
 const AFTER_ALARM_NS: Time = 50;
@@ -29,14 +29,14 @@ pub(super) struct Spawned {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
     /// The runner that spawned the madsim task.
-    pub by: Runner,
+    pub spawner: Runner,
 }
 
 /// Polls runners on `node` until direct mode ends, and leaves that node paused.
 pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: Engine) -> Exit {
     let id = node.id();
     let task = node.spawn(async move {
-        let exit = take_turns(shared, engine).await;
+        let exit = poll_runners(shared, engine).await;
         // Otherwise `block_on` would run the spawned tasks before it returns.
         Handle::current().pause(id);
         exit
@@ -44,28 +44,28 @@ pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: 
     runtime.block_on(task).expect("nothing cancels the executor")
 }
 
-async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
+async fn poll_runners(shared: Shared, mut engine: Engine) -> Exit {
     let metrics = Handle::current().metrics();
     let clock = MadsimClock::start();
     let mut madsim_now = 0;
     let mut runner = Runner::ENGINE;
     loop {
-        if let Some(report) = turn(shared, &mut engine, runner) {
+        if let Some(report) = poll_runner(shared, &mut engine, runner) {
             return Exit::Finished(report);
         }
-        let turn_ns = READY.with_borrow_mut(Ready::turn_ns);
+        let poll_ns = READY.with_borrow_mut(RunQueue::sample_poll_ns);
         let slack = READY.with_borrow(slack);
         let (mut now, lifecycle_changed) = {
             let mut world = shared.world();
-            let now = world.now().saturating_add(turn_ns);
+            let now = world.now().saturating_add(poll_ns);
             world.env.scheduler.advance_to(now);
             (now, world.env.hosts.take_changed())
         };
         // The engine runs node code only when it drops tasks.
         if (runner != Runner::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
-            return Exit::Spawned(Spawned { engine: Box::new(engine), clock, by: runner });
+            return Exit::Spawned(Spawned { engine: Box::new(engine), clock, spawner: runner });
         }
-        while READY.with_borrow(Ready::is_empty) {
+        while READY.with_borrow(RunQueue::is_empty) {
             let alarm =
                 shared.world().env.scheduler.next_alarm().expect("every phase has a deadline");
             if alarm - now <= slack {
@@ -77,7 +77,7 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
             }
             shared.world().env.scheduler.advance_to(now);
         }
-        runner = READY.with_borrow_mut(Ready::pick);
+        runner = READY.with_borrow_mut(RunQueue::pick);
         if runner != Runner::ENGINE || now - madsim_now > slack {
             clock.advance(now - madsim_now);
             madsim_now = now;
@@ -87,7 +87,7 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
 
 /// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only the first
 /// timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
-fn slack(ready: &Ready) -> Time {
+fn slack(ready: &RunQueue) -> Time {
     if ready.woken_by_madsim() { 100 } else { 400_000 }
 }
 
@@ -96,7 +96,7 @@ async fn wait(clock: &MadsimClock, alarm: Time) {
     let mut armed = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut armed, true) {
-            READY.with_borrow_mut(Ready::forget_executor);
+            READY.with_borrow_mut(RunQueue::forget_executor);
             return Poll::Ready(());
         }
         clock.wake_at(alarm, cx.waker());

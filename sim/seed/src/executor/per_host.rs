@@ -20,12 +20,12 @@ use madsim::task::NodeId;
 
 use super::direct::Spawned;
 use super::nodes::{create_node, disable_net_and_fs, kill_tasks};
-use super::turn::turn;
+use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, Report};
 use crate::madsim_clock::MadsimClock;
 use crate::panics::{Panic, contain_madsim_tasks, uncontained};
-use crate::ready::{READY, Ready, Runner};
+use crate::ready::{READY, RunQueue, Runner};
 use crate::shared::Shared;
 use crate::world::{EngineEvent, World};
 
@@ -42,7 +42,8 @@ pub(super) fn run(
 ) -> (Box<Report>, Vec<NodeId>) {
     let hosts = shared.world().env.hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_node(runtime).id()).collect();
-    let owner = spawned.by.task().map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
+    let owner =
+        spawned.spawner.task().map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
     ids.insert(owner, first.id());
     disable_net_and_fs(runtime, shared);
     runtime.handle().resume(first.id());
@@ -50,13 +51,13 @@ pub(super) fn run(
     loop {
         let finished = poll_fn(|cx| {
             let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
-            dispatcher.main = cx.waker().clone();
+            dispatcher.main_waker = cx.waker().clone();
             if dispatcher.report.is_some() { Poll::Ready(()) } else { Poll::Pending }
         });
         // A panic in any madsim task unwinds out of `block_on`. All other tasks survive that.
         match contain_madsim_tasks(|| runtime.block_on(finished)) {
             Ok(()) => break,
-            Err(panic) => panicked(&mut shared.world(), &ids, panic),
+            Err(panic) => handle_panic(&mut shared.world(), &ids, panic),
         }
     }
     let report = dispatcher.lock().expect("a panic in a worker ends the run").report.take();
@@ -65,7 +66,7 @@ pub(super) fn run(
 
 /// Reports a panic in a madsim task. It ends the boot of the task's host, like a panic in a host
 /// task.
-fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
+fn handle_panic(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
     let now = world.now();
     match ids.iter().position(|id| Some(*id) == node) {
         Some(host) if host < world.env.hosts.len() => {
@@ -85,7 +86,7 @@ struct Node {
     /// `None` until the worker's first poll.
     worker: Option<Waker>,
     /// The generation of the host that the node's tasks belong to; `None` while the host is down.
-    life: Option<u32>,
+    generation: Option<u32>,
     paused: bool,
 }
 
@@ -105,7 +106,7 @@ struct Dispatcher {
     spin: SpinDetector,
     report: Option<Box<Report>>,
     /// Wakes the future that waits for the report.
-    main: Waker,
+    main_waker: Waker,
 }
 
 impl Dispatcher {
@@ -115,11 +116,11 @@ impl Dispatcher {
         Spawned { engine, clock, .. }: Spawned,
         ids: &[NodeId],
     ) -> Arc<Mutex<Dispatcher>> {
-        let node = |id: &NodeId| Node { id: *id, worker: None, life: None, paused: false };
+        let node = |id: &NodeId| Node { id: *id, worker: None, generation: None, paused: false };
         let mut nodes: Vec<Node> = ids.iter().map(node).collect();
         let world = shared.world();
         for (host, node) in nodes.iter_mut().enumerate().take(world.env.hosts.len()) {
-            node.life = Some(world.env.hosts.generation(host));
+            node.generation = Some(world.env.hosts.generation(host));
         }
         drop(world);
         let dispatcher = Arc::new_cyclic(|this| {
@@ -134,7 +135,7 @@ impl Dispatcher {
                 next: None,
                 timers: BTreeSet::new(),
                 report: None,
-                main: Waker::noop().clone(),
+                main_waker: Waker::noop().clone(),
             })
         });
         {
@@ -172,14 +173,14 @@ impl Dispatcher {
     /// Runs one poll of the worker of `node`, which polls at most one runner.
     fn work(&mut self, node: usize) {
         let shared = self.shared;
-        READY.with_borrow_mut(Ready::forget_executor);
+        READY.with_borrow_mut(RunQueue::forget_executor);
         // Borrowing the world brings it up to madsim's time. Time does not advance while the runner
         // is polled.
         let clock = shared.world().env.scheduler.follow_madsim(None);
         self.mirror_hosts();
         if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
             self.next = None;
-            if let Some(report) = turn(shared, &mut self.engine, runner) {
+            if let Some(report) = poll_runner(shared, &mut self.engine, runner) {
                 return self.finish(report);
             }
             self.mirror_hosts();
@@ -197,8 +198,8 @@ impl Dispatcher {
     /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the engine's
     /// alarm.
     fn dispatch(&mut self) {
-        if self.next.is_none() && !READY.with_borrow(Ready::is_empty) {
-            self.next = Some(READY.with_borrow_mut(Ready::pick));
+        if self.next.is_none() && !READY.with_borrow(RunQueue::is_empty) {
+            self.next = Some(READY.with_borrow_mut(RunQueue::pick));
         }
         let node = self.next.map_or(self.timekeeper_node(), |runner| self.node_of(runner));
         // A worker that has not been polled yet is about to be.
@@ -235,15 +236,17 @@ impl Dispatcher {
         }
         for number in 0..self.engine_node() {
             let world = self.shared.world();
-            let life =
+            let generation =
                 world.env.hosts[number].is_live().then(|| world.env.hosts.generation(number));
             let paused = world.env.hosts[number].is_stopped();
             drop(world);
-            if self.nodes[number].life.is_some() && self.nodes[number].life != life {
+            if self.nodes[number].generation.is_some()
+                && self.nodes[number].generation != generation
+            {
                 self.restart(number);
             }
             let node = &mut self.nodes[number];
-            node.life = life;
+            node.generation = generation;
             if paused && !node.paused {
                 self.handle.pause(node.id);
             } else if !paused && node.paused {
@@ -279,6 +282,6 @@ impl Dispatcher {
             self.handle.pause(node.id);
         }
         self.report = Some(report);
-        self.main.wake_by_ref();
+        self.main_waker.wake_by_ref();
     }
 }

@@ -6,24 +6,24 @@
 use host::unit::Ratio;
 
 use super::control::Control;
-use crate::world::Urge;
+use crate::world::RetryHint;
 
 impl Control<'_> {
     /// Samples client hosts, each independently with the given probability.
-    pub fn some_clients(&mut self, share: Ratio) -> Vec<usize> {
+    pub fn some_clients(&mut self, probability: Ratio) -> Vec<usize> {
         let clients = self.world.env.hosts.clients();
-        clients.filter(|_| self.own.chance(share.0)).collect()
+        clients.filter(|_| self.action_rng.chance(probability.0)).collect()
     }
 
     /// Requests the behaviour `urge` from the client on `host`, from now on.
-    pub fn urge(&mut self, host: usize, urge: Urge) {
-        self.world.env.faults.urge(host, self.line, urge);
+    pub fn urge(&mut self, host: usize, urge: RetryHint) {
+        self.world.env.faults.begin_retry_hint(host, self.plan_entry, urge);
     }
 
     /// Withdraws this fault's `urge` requests from all clients.
     pub fn calm(&mut self) {
         for host in self.world.env.hosts.clients() {
-            self.world.env.faults.end_urge(host, self.line);
+            self.world.env.faults.end_retry_hint(host, self.plan_entry);
         }
     }
 }

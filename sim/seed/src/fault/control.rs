@@ -12,12 +12,12 @@ use crate::world::World;
 pub struct Control<'a> {
     pub(crate) world: &'a mut World,
     /// The index of the plan entry that is acting. Effects are attributed to it.
-    pub(crate) line: usize,
+    pub(crate) plan_entry: usize,
     /// Samples the target hosts and the outcomes of power losses. A replay reads both from the
     /// artifact instead.
-    pub(crate) rng: Rng,
+    pub(crate) recorded_rng: Rng,
     /// Samples all of the fault's other random choices, both in the original run and in a replay.
-    pub(crate) own: Rng,
+    pub(crate) action_rng: Rng,
     /// The key of the random streams that are used while this fault is active.
     pub(crate) key: u64,
     /// The recorded power-loss outcomes by host, when an artifact is replayed. A host that is not
@@ -27,7 +27,7 @@ pub struct Control<'a> {
     pub(crate) survivors: Vec<(usize, Vec<Survivor>)>,
     /// The follow-up actions that the fault has scheduled, as (delay from this action in ns,
     /// number).
-    pub(crate) agains: Vec<(Time, u64)>,
+    pub(crate) repeats: Vec<(Time, u64)>,
     /// The latest time at which this fault ends.
     pub(crate) until: Time,
 }
@@ -35,19 +35,29 @@ pub struct Control<'a> {
 impl Control<'_> {
     /// Creates the handle for one action of a plan entry. Its random streams are keyed by `key`
     /// (the fault's position in the scenario) and `step`.
-    pub(crate) fn new(world: &mut World, line: usize, key: u64, step: u64) -> Control<'_> {
+    pub(crate) fn new(world: &mut World, plan_entry: usize, key: u64, step: u64) -> Control<'_> {
         let replay = None;
-        let survivors = Vec::new();
-        let agains = Vec::new();
-        let rng = world.env.draws.stream("fire", key, step);
-        let own = world.env.draws.stream("act", key, step);
-        Control { world, line, rng, own, key, replay, survivors, agains, until: Time::MAX }
+        let outcomes = Vec::new();
+        let repeats = Vec::new();
+        let recorded_rng = world.env.draws.stream("fire", key, step);
+        let action_rng = world.env.draws.stream("act", key, step);
+        Control {
+            world,
+            plan_entry,
+            recorded_rng,
+            action_rng,
+            key,
+            replay,
+            survivors: outcomes,
+            repeats,
+            until: Time::MAX,
+        }
     }
 
-    /// Schedules a call to `Fault::again`, `after_ns` after this action, unless the fault has ended
+    /// Schedules a call to `Fault::again`, `writeback_after_ns` after this action, unless the fault has ended
     /// by then. `number` keys that call's random streams, so use each number only once.
     pub fn again(&mut self, after_ns: Time, number: u64) {
-        self.agains.push((after_ns, number));
+        self.repeats.push((after_ns, number));
     }
 
     /// The number of hosts that run the node under test. They come before the clients.
@@ -67,14 +77,14 @@ impl Control<'_> {
 
     /// The random generator for this action.
     pub fn rng(&mut self) -> &mut Rng {
-        &mut self.own
+        &mut self.action_rng
     }
 
     /// Returns a generator that yields the same values at every step of this fault. The fault's end
     /// can thus repeat the choices of its start, even if the run has branched in between.
     pub fn choice(&self, name: &str) -> Rng {
-        let began = self.world.env.faults.began_under(self.line);
-        began.unwrap_or(self.world.env.draws).stream(name, self.key, 0)
+        let start_streams = self.world.env.faults.pre_branch_streams(self.plan_entry);
+        start_streams.unwrap_or(self.world.env.draws).stream(name, self.key, 0)
     }
 
     /// Emits a timeline event that a fault of this kind has ended on `hosts`. Use it if no other
@@ -87,7 +97,7 @@ impl Control<'_> {
 
     /// Adds `count` to the number of effects that this fault has had.
     pub fn effect(&mut self, count: u64) {
-        self.world.env.faults.add_effects(self.line, count);
+        self.world.env.faults.add_effects(self.plan_entry, count);
     }
 
     /// The current virtual time.

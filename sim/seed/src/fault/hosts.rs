@@ -12,95 +12,95 @@ use crate::world::{Steal, Tearing};
 impl Control<'_> {
     /// Undoes this fault's `steal_cores`.
     pub fn return_cores(&mut self, host: usize) {
-        self.world.cpus.end_steal(&mut self.world.env, host, self.line);
+        self.world.cpus.end_steal(&mut self.world.env, host, self.plan_entry);
     }
 
     /// Stalls the host's thread `name`, so that none of its tasks is polled. The stall persists
     /// across reboots.
     pub fn stall_thread(&mut self, host: usize, name: &str) {
-        self.world.cpus.stall_thread(host, self.line, name);
+        self.world.cpus.stall_thread(host, self.plan_entry, name);
     }
 
     /// Undoes this fault's `stall_thread`.
     pub fn unstall_thread(&mut self, host: usize) {
-        self.world.cpus.unstall_thread(&mut self.world.env, host, self.line);
+        self.world.cpus.unstall_thread(&mut self.world.env, host, self.plan_entry);
     }
 
     /// Makes the host's clocks run fast by `ppm` parts per million, in addition to their normal
     /// drift. Overlapping faults add up.
     pub fn drift_clock(&mut self, host: usize, ppm: i64) {
-        self.world.clocks[host].drift(&mut self.world.env, self.line, ppm);
+        self.world.clocks[host].drift(&mut self.world.env, self.plan_entry, ppm);
     }
 
     /// Undoes this fault's `drift_clock`.
     pub fn undrift_clock(&mut self, host: usize) {
-        self.world.clocks[host].undrift(&mut self.world.env, self.line);
+        self.world.clocks[host].undrift(&mut self.world.env, self.plan_entry);
     }
 
     /// Steps the host's wall clock by `ns` nanoseconds.
     pub fn step_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].step(self.line, ns);
+        self.world.clocks[host].step(self.plan_entry, ns);
     }
 
     /// Steps the host's wall clock back by the amount that this fault stepped it.
     pub fn unstep_clock(&mut self, host: usize) {
-        self.world.clocks[host].unstep(self.line);
+        self.world.clocks[host].unstep(self.plan_entry);
     }
 
     /// Toggles a step of the host's wall clock: steps it by `ns` nanoseconds, or back if this fault
     /// has already stepped it.
     pub fn strobe_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].strobe(self.line, ns);
+        self.world.clocks[host].strobe(self.plan_entry, ns);
     }
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
-        self.world.clocks[host].stop(&mut self.world.env, self.line);
+        self.world.clocks[host].stop(&mut self.world.env, self.plan_entry);
     }
 
     /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
-        self.world.clocks[host].unstop(&mut self.world.env, self.line);
+        self.world.clocks[host].unstop(&mut self.world.env, self.plan_entry);
     }
 
     /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
     /// resume when every fault that stopped them has ended.
     pub fn stop_timers(&mut self, host: usize) {
-        self.world.clocks[host].suspend(&mut self.world.env, self.line);
+        self.world.clocks[host].suspend(&mut self.world.env, self.plan_entry);
     }
 
     /// Undoes this fault's `stop_timers`. Each timer then waits for its remaining time.
     pub fn start_timers(&mut self, host: usize) {
-        self.world.clocks[host].unsuspend(&mut self.world.env, self.line);
+        self.world.clocks[host].unsuspend(&mut self.world.env, self.plan_entry);
     }
 
     /// Rounds the host's clock readings down to multiples of `step_ns`. If several faults overlap,
     /// the largest step applies.
     pub fn coarsen_clock(&mut self, host: usize, step_ns: Time) {
-        self.world.clocks[host].coarsen(&mut self.world.env, self.line, step_ns);
+        self.world.clocks[host].coarsen(&mut self.world.env, self.plan_entry, step_ns);
     }
 
     /// Undoes this fault's `coarsen_clock`.
     pub fn uncoarsen_clock(&mut self, host: usize) {
-        self.world.clocks[host].uncoarsen(&mut self.world.env, self.line);
+        self.world.clocks[host].uncoarsen(&mut self.world.env, self.plan_entry);
     }
 
     /// Makes each new timer of the host fire late, by an independent random delay of up to `by_ns`.
     pub fn delay_timers(&mut self, host: usize, by_ns: Time) {
-        self.world.clocks[host].delay_timers(self.line, by_ns);
+        self.world.clocks[host].delay_timers(self.plan_entry, by_ns);
     }
 
     /// Undoes this fault's `delay_timers`. Timers that are already set keep their delay.
     pub fn undelay_timers(&mut self, host: usize) {
-        self.world.clocks[host].undelay_timers(self.line);
+        self.world.clocks[host].undelay_timers(self.plan_entry);
     }
 
     /// Kills the host's process. The page cache survives. The host stays down until every fault
     /// that keeps it down has ended.
     pub fn crash(&mut self, host: usize) {
-        self.world.env.hosts[host].keep_down(self.line);
-        let ended = self.world.crash(host);
-        self.effect(ended);
+        self.world.env.hosts[host].keep_down(self.plan_entry);
+        let effects = self.world.crash(host);
+        self.effect(effects);
     }
 
     /// Cuts the host's power. How much unsynced data survives is sampled, or read from the replayed
@@ -119,13 +119,13 @@ impl Control<'_> {
     }
 
     fn lose_power(&mut self, host: usize, tearing: Option<Tearing>) {
-        self.world.env.hosts[host].keep_down(self.line);
+        self.world.env.hosts[host].keep_down(self.plan_entry);
         let name = self.world.env.hosts[host].name();
-        let exact = self.replay.as_ref().map(|record| {
+        let recorded = self.replay.as_ref().map(|record| {
             record.iter().find(|(host, _)| host == name).map_or(Vec::new(), |(_, s)| s.clone())
         });
         let (effects, survivors) =
-            self.world.power_loss(host, &mut self.rng, exact.as_deref(), tearing);
+            self.world.power_loss(host, &mut self.recorded_rng, recorded.as_deref(), tearing);
         self.survivors.push((host, survivors));
         self.effect(effects);
     }
@@ -134,7 +134,7 @@ impl Control<'_> {
     /// node that is still stopping is started once it has stopped. Does nothing if this fault was
     /// not keeping the host down.
     pub fn boot(&mut self, host: usize) {
-        if self.world.env.hosts[host].let_up(self.line) {
+        if self.world.env.hosts[host].allow_start(self.plan_entry) {
             self.world.boot(host);
         }
     }
@@ -144,46 +144,47 @@ impl Control<'_> {
     /// node is restarted if the panic ends it.
     pub fn panic_task(&mut self, host: usize, name: &str) -> Option<&'static str> {
         let scheduler = &mut self.world.env.scheduler;
-        let there = scheduler.tasks_of(host).map(|id| (scheduler.task(id).name(), id));
-        let mut there: Vec<(&'static str, u64)> =
-            there.filter(|(what, _)| name.is_empty() || *what == name).collect();
-        there.sort_unstable();
-        let mut names: Vec<&'static str> = there.iter().map(|(what, _)| *what).collect();
+        let candidates = scheduler.tasks_of(host).map(|id| (scheduler.task(id).name(), id));
+        let mut candidates: Vec<(&'static str, u64)> =
+            candidates.filter(|(task_name, _)| name.is_empty() || *task_name == name).collect();
+        candidates.sort_unstable();
+        let mut names: Vec<&'static str> =
+            candidates.iter().map(|(task_name, _)| *task_name).collect();
         names.dedup();
         if names.is_empty() {
             return None;
         }
-        let what = names[self.own.below(names.len() as u64) as usize];
-        there.retain(|(name, _)| *name == what);
-        let (_, id) = there[self.own.below(there.len() as u64) as usize];
-        scheduler.task_mut(id).inject_panic(self.line);
-        Some(what)
+        let task_name = names[self.action_rng.below(names.len() as u64) as usize];
+        candidates.retain(|(name, _)| *name == task_name);
+        let (_, id) = candidates[self.action_rng.below(candidates.len() as u64) as usize];
+        scheduler.task_mut(id).inject_panic(self.plan_entry);
+        Some(task_name)
     }
 
     /// Cancels this fault's `panic_task` for tasks of the host that have not panicked yet.
     pub fn spare_tasks(&mut self, host: usize) {
-        self.world.env.scheduler.cancel_injected_panics(host, self.line);
+        self.world.env.scheduler.cancel_injected_panics(host, self.plan_entry);
     }
 
     /// Takes away the fraction `share` of the host's CPU time (steal time), in quanta of
     /// `quantum_ns`.
     pub fn steal_cores(&mut self, host: usize, share: Ratio, quantum_ns: Time) {
-        let steal = Steal { share, quantum_ns: quantum_ns.max(1), key: self.key };
-        self.world.cpus.begin_steal(&mut self.world.env, host, self.line, steal);
+        let steal = Steal { fraction: share, quantum_ns: quantum_ns.max(1), key: self.key };
+        self.world.cpus.begin_steal(&mut self.world.env, host, self.plan_entry, steal);
     }
 
     /// Requests a graceful stop of the node. Once stopped, it stays down until every fault that
     /// keeps it down has ended. End this fault with `boot`. A stop that the node completes by
     /// itself counts as an effect.
     pub fn stop(&mut self, host: usize) {
-        self.world.env.hosts[host].keep_down(self.line);
-        self.world.env.request_stop(host, self.line);
+        self.world.env.hosts[host].keep_down(self.plan_entry);
+        self.world.env.request_stop(host, self.plan_entry);
     }
 
     /// Pauses the host's process. Its connections and its disk keep working.
     pub fn pause(&mut self, host: usize) {
         self.world.env.hosts[host].add_pause();
-        self.world.pause(host, self.line);
+        self.world.pause(host, self.plan_entry);
     }
 
     /// Resumes the host's process, unless another fault still keeps it paused.

@@ -9,45 +9,45 @@ use crate::world::Slowdown;
 impl Control<'_> {
     /// Partitions the link, so that messages from `from` no longer reach `to`. Partitions nest.
     pub fn cut(&mut self, from: usize, to: usize) {
-        self.world.network.cut(&mut self.world.env, (from, to), self.line);
+        self.world.network.partition(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Undoes one of this fault's `cut` calls on the link, if there is one.
     pub fn heal(&mut self, from: usize, to: usize) {
-        self.world.network.heal(&mut self.world.env, (from, to), self.line);
+        self.world.network.heal(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Holds messages from `from` to `to` in transit until every fault that holds the link has
     /// released it.
     pub fn hold_link(&mut self, from: usize, to: usize) {
-        self.world.network.hold(&mut self.world.env, (from, to), self.line);
+        self.world.network.hold(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Undoes one of this fault's `hold_link` calls. The held messages continue immediately, in
     /// order.
     pub fn release_link(&mut self, from: usize, to: usize) {
-        self.world.network.release(&mut self.world.env, (from, to), self.line);
+        self.world.network.release(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Blackholes the traffic from `from` to `to` on existing connections. New connections still
     /// work.
     pub fn forget_connections(&mut self, from: usize, to: usize) {
-        self.world.network.forget_connections(&mut self.world.env, (from, to), self.line);
+        self.world.network.forget_connections(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Undoes this fault's `forget_connections`.
     pub fn know_connections(&mut self, from: usize, to: usize) {
-        self.world.network.remember_connections(&mut self.world.env, (from, to), self.line);
+        self.world.network.remember_connections(&mut self.world.env, (from, to), self.plan_entry);
     }
 
     /// Undoes this fault's `slow_link`.
     pub fn unslow_link(&mut self, from: usize, to: usize) {
-        self.world.network.unslow_link((from, to), self.line);
+        self.world.network.unslow_link((from, to), self.plan_entry);
     }
 
     /// Undoes this fault's `lose_frames`.
     pub fn keep_frames(&mut self, from: usize, to: usize) {
-        self.world.network.end_loss((from, to), self.line);
+        self.world.network.end_loss((from, to), self.plan_entry);
     }
 
     /// Resets the fraction `share` of the stream connections that `from` opened to `to`. Both ends
@@ -56,7 +56,7 @@ impl Control<'_> {
         self.world.network.reset_connections(
             &mut self.world.env,
             (from, to),
-            self.line,
+            self.plan_entry,
             self.key,
             share,
         );
@@ -67,16 +67,20 @@ impl Control<'_> {
         self.world.network.link((from, to)).law.latency.at(1 << 63)
     }
 
-    /// Adds `adds_ns` of latency to messages from `from` to `to` and caps the link at `bandwidth`
+    /// Adds `extra_latency_ns` of latency to messages from `from` to `to` and caps the link at `bandwidth`
     /// (zero leaves it unchanged). If several faults overlap, the latencies add up and the lowest
     /// bandwidth applies.
     pub fn slow_link(&mut self, from: usize, to: usize, adds_ns: u64, bandwidth: Rate) {
-        self.world.network.slow_link((from, to), self.line, Slowdown { adds_ns, bandwidth });
+        self.world.network.slow_link(
+            (from, to),
+            self.plan_entry,
+            Slowdown { extra_latency_ns: adds_ns, bandwidth },
+        );
     }
 
     /// Drops messages from `from` to `to` with probability `loss`. If several faults overlap, the
     /// highest probability applies.
     pub fn lose_frames(&mut self, from: usize, to: usize, loss: Ratio) {
-        self.world.network.begin_loss((from, to), self.line, loss, self.until);
+        self.world.network.begin_loss((from, to), self.plan_entry, loss, self.until);
     }
 }

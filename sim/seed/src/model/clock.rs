@@ -18,7 +18,7 @@ use super::{MILLION, Time};
 
 /// The allowed drift in parts per million: from almost stopped to a thousand times too fast, but
 /// never backwards.
-const DRIFTS: std::ops::RangeInclusive<i64> = -999_999..=1_000_000_000;
+const DRIFT_RANGE_PPM: std::ops::RangeInclusive<i64> = -999_999..=1_000_000_000;
 
 /// The clocks of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,8 +39,8 @@ pub struct HostClock {
     stopped: bool,
     /// The total monotonic time spent in completed suspends. `suspended_at` is the monotonic
     /// reading at the start of the current suspend, if any.
-    slept: u64,
-    asleep: Option<u64>,
+    suspended_ns: u64,
+    suspended_at: Option<u64>,
 }
 
 impl HostClock {
@@ -57,9 +57,9 @@ impl HostClock {
 
     /// The wall clock's reading at `now`, never before 1970.
     pub fn wall(&self, now: Time) -> Wall {
-        let right = u128::from(self.wall_base) + u128::from(self.read(now).0 - self.mono_origin);
-        let shown = right as i128 + i128::from(self.offset);
-        Wall(u64::try_from(shown.max(0)).unwrap_or(u64::MAX))
+        let correct = u128::from(self.wall_base) + u128::from(self.read(now).0 - self.mono_origin);
+        let reading = correct as i128 + i128::from(self.offset);
+        Wall(u64::try_from(reading.max(0)).unwrap_or(u64::MAX))
     }
 
     /// Returns the first virtual time at which the monotonic clock reads at least `mono`. For a
@@ -73,8 +73,8 @@ impl HostClock {
         if self.stopped {
             return if ahead == 0 { self.since } else { Time::MAX };
         }
-        let work = u128::from(ahead) * u128::from(MILLION);
-        let ns = work.saturating_sub(u128::from(self.fraction)).div_ceil(self.rate());
+        let millionths = u128::from(ahead) * u128::from(MILLION);
+        let ns = millionths.saturating_sub(u128::from(self.fraction)).div_ceil(self.rate());
         self.since.saturating_add(u64::try_from(ns).unwrap_or(u64::MAX))
     }
 
@@ -87,7 +87,7 @@ impl HostClock {
     pub fn set_drift(&mut self, now: Time, ppm: i64) {
         (self.mono, self.fraction) = self.read(now);
         self.since = now;
-        self.drift_ppm = ppm.clamp(*DRIFTS.start(), *DRIFTS.end());
+        self.drift_ppm = ppm.clamp(*DRIFT_RANGE_PPM.start(), *DRIFT_RANGE_PPM.end());
     }
 
     /// Stops both clocks at `now`. Deadlines obtained from `true_time` must be recomputed.
@@ -106,23 +106,23 @@ impl HostClock {
     /// Suspends the host. Timer deadlines must be recomputed.
     pub fn fall_asleep(&mut self, now: Time) {
         let mono = self.read(now).0;
-        self.asleep.get_or_insert(mono);
+        self.suspended_at.get_or_insert(mono);
     }
 
     /// Resumes the host from a suspend. Timer deadlines must be recomputed.
     pub fn wake(&mut self, now: Time) {
-        self.slept = self.slept(now);
-        self.asleep = None;
+        self.suspended_ns = self.slept(now);
+        self.suspended_at = None;
     }
 
     /// The total monotonic time that the host has spent suspended, in nanoseconds.
     pub fn slept(&self, now: Time) -> u64 {
-        self.slept + self.asleep.map_or(0, |since| self.read(now).0 - since)
+        self.suspended_ns + self.suspended_at.map_or(0, |since| self.read(now).0 - since)
     }
 
     /// Whether the host is suspended.
     pub fn is_asleep(&self) -> bool {
-        self.asleep.is_some()
+        self.suspended_at.is_some()
     }
 
     /// Steps the wall clock by `delta` nanoseconds.
@@ -137,13 +137,13 @@ impl HostClock {
     /// Returns the monotonic clock's reading as nanoseconds and millionths of a nanosecond. A time
     /// before the last change of drift is treated as the time of that change.
     fn read(&self, now: Time) -> (u64, u64) {
-        let past = if self.stopped { 0 } else { u128::from(now.saturating_sub(self.since)) };
-        let parts = past * self.rate() + u128::from(self.fraction);
+        let elapsed = if self.stopped { 0 } else { u128::from(now.saturating_sub(self.since)) };
+        let millionths = elapsed * self.rate() + u128::from(self.fraction);
         // For the first five hours the value fits in 64 bits, which avoids a 128-bit division.
-        if let Ok(parts) = u64::try_from(parts) {
-            return (self.mono.saturating_add(parts / MILLION), parts % MILLION);
+        if let Ok(millionths) = u64::try_from(millionths) {
+            return (self.mono.saturating_add(millionths / MILLION), millionths % MILLION);
         }
-        let ns = u64::try_from(parts / u128::from(MILLION)).unwrap_or(u64::MAX);
-        (self.mono.saturating_add(ns), (parts % u128::from(MILLION)) as u64)
+        let ns = u64::try_from(millionths / u128::from(MILLION)).unwrap_or(u64::MAX);
+        (self.mono.saturating_add(ns), (millionths % u128::from(MILLION)) as u64)
     }
 }

@@ -23,7 +23,7 @@ use super::{Time, transfer_ns};
 
 /// The performance parameters of a host's disk and page cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskLaw {
+pub struct DiskParams {
     /// The device's write bandwidth. Zero is unlimited, as for every rate here.
     pub write_bandwidth: Rate,
     /// The device's read bandwidth.
@@ -42,7 +42,7 @@ pub struct DiskLaw {
     pub writeback_after_ns: u64,
 }
 
-impl DiskLaw {
+impl DiskParams {
     /// Time to write into the page cache.
     pub fn write_cost(&self, bytes: u64) -> u64 {
         self.cache_op_ns.saturating_add(transfer_ns(bytes, self.cache_bandwidth))
@@ -63,16 +63,16 @@ impl DiskLaw {
 
     /// Device time to fsync a file with `file_dirty_bytes` dirty bytes. `sample` selects the flush
     /// latency.
-    pub fn sync_demand(&self, file_dirty_bytes: u64, draw: u64) -> u64 {
-        self.device_write_demand(file_dirty_bytes).saturating_add(self.sync.at(draw))
+    pub fn sync_demand(&self, file_dirty_bytes: u64, sample: u64) -> u64 {
+        self.device_write_demand(file_dirty_bytes).saturating_add(self.sync.at(sample))
     }
 }
 
 #[derive(Debug, Default)]
-struct Dirt {
+struct DirtyFile {
     dirty: u64,
     /// Bytes that are being written to the device.
-    flying: u64,
+    in_flight: u64,
     oldest: Time,
 }
 
@@ -80,19 +80,19 @@ struct Dirt {
 #[derive(Debug, Default)]
 pub struct Cache {
     limit: u64,
-    after_ns: u64,
-    files: BTreeMap<FileNo, Dirt>,
+    writeback_after_ns: u64,
+    files: BTreeMap<FileNo, DirtyFile>,
     /// The files with dirty bytes, ordered by when their oldest dirty byte was written.
-    ages: BTreeSet<(Time, FileNo)>,
+    by_age: BTreeSet<(Time, FileNo)>,
     total: u64,
-    flying: u64,
+    in_flight: u64,
 }
 
 impl Cache {
     /// Creates a cache with no dirty bytes.
-    pub fn new(law: &DiskLaw) -> Cache {
-        let limit = if law.dirty_limit.0 == 0 { u64::MAX } else { law.dirty_limit.0 };
-        Cache { limit, after_ns: law.writeback_after_ns, ..Cache::default() }
+    pub fn new(params: &DiskParams) -> Cache {
+        let limit = if params.dirty_limit.0 == 0 { u64::MAX } else { params.dirty_limit.0 };
+        Cache { limit, writeback_after_ns: params.writeback_after_ns, ..Cache::default() }
     }
 
     /// Records a write of `bytes` to the cache.
@@ -100,62 +100,66 @@ impl Cache {
         if bytes == 0 {
             return;
         }
-        let dirt = self.files.entry(file).or_default();
-        if dirt.dirty == 0 {
-            dirt.oldest = now;
-            self.ages.insert((now, file));
+        let state = self.files.entry(file).or_default();
+        if state.dirty == 0 {
+            state.oldest = now;
+            self.by_age.insert((now, file));
         }
-        dirt.dirty += bytes;
+        state.dirty += bytes;
         self.total += bytes;
     }
 
     /// Marks all dirty bytes of a file as in flight, for an fsync or a write-back, and returns
     /// their number. Call `landed` when the device has written them.
     pub fn take(&mut self, file: FileNo) -> u64 {
-        let Some(dirt) = self.files.get_mut(&file) else { return 0 };
-        let bytes = std::mem::take(&mut dirt.dirty);
+        let Some(state) = self.files.get_mut(&file) else { return 0 };
+        let bytes = std::mem::take(&mut state.dirty);
         if bytes > 0 {
-            self.ages.remove(&(dirt.oldest, file));
+            self.by_age.remove(&(state.oldest, file));
         }
-        dirt.flying += bytes;
-        self.flying += bytes;
+        state.in_flight += bytes;
+        self.in_flight += bytes;
         bytes
     }
 
     /// Records that `bytes` in-flight bytes have reached the device. A larger number than is in
     /// flight is clamped.
     pub fn landed(&mut self, file: FileNo, bytes: u64) {
-        let Some(dirt) = self.files.get_mut(&file) else { return };
-        let bytes = bytes.min(dirt.flying);
-        dirt.flying -= bytes;
-        self.flying -= bytes;
+        let Some(state) = self.files.get_mut(&file) else { return };
+        let bytes = bytes.min(state.in_flight);
+        state.in_flight -= bytes;
+        self.in_flight -= bytes;
         self.total -= bytes;
-        if dirt.flying == 0 && dirt.dirty == 0 {
+        if state.in_flight == 0 && state.dirty == 0 {
             self.files.remove(&file);
         }
     }
 
     /// Discards the dirty bytes of a file that no longer exists.
     pub fn forget(&mut self, file: FileNo) {
-        let Some(dirt) = self.files.remove(&file) else { return };
-        self.ages.remove(&(dirt.oldest, file));
-        self.flying -= dirt.flying;
-        self.total -= dirt.dirty + dirt.flying;
+        let Some(state) = self.files.remove(&file) else { return };
+        self.by_age.remove(&(state.oldest, file));
+        self.in_flight -= state.in_flight;
+        self.total -= state.dirty + state.in_flight;
     }
 
     /// Discards all dirty bytes, as a power loss does.
     pub fn clear(&mut self) {
-        *self = Cache { limit: self.limit, after_ns: self.after_ns, ..Cache::default() };
+        *self = Cache {
+            limit: self.limit,
+            writeback_after_ns: self.writeback_after_ns,
+            ..Cache::default()
+        };
     }
 
     /// The dirty bytes of a file that are not yet in flight.
     pub fn dirty(&self, file: FileNo) -> u64 {
-        self.files.get(&file).map_or(0, |dirt| dirt.dirty)
+        self.files.get(&file).map_or(0, |state| state.dirty)
     }
 
     /// The bytes of a file that are in flight to the device. An fsync must wait for them.
     pub fn flying(&self, file: FileNo) -> u64 {
-        self.files.get(&file).map_or(0, |dirt| dirt.flying)
+        self.files.get(&file).map_or(0, |state| state.in_flight)
     }
 
     /// All bytes that are not on the device yet, including those in flight.
@@ -165,7 +169,7 @@ impl Cache {
 
     /// When the oldest dirty byte that is not in flight was written.
     pub fn oldest(&self) -> Option<Time> {
-        self.ages.first().map(|age| age.0)
+        self.by_age.first().map(|age| age.0)
     }
 
     /// The number of bytes over the dirty limit, or `None` if writers need not block.
@@ -176,19 +180,27 @@ impl Cache {
     /// Returns the file to write back now: the one with the oldest dirty byte, if that byte has
     /// expired or the cache is over half of its dirty limit.
     pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
-        let (oldest, file) = *self.ages.first()?;
-        let old = oldest.saturating_add(self.after_ns) <= now;
-        (old || self.pressed()).then_some(file)
+        let (oldest, file) = *self.by_age.first()?;
+        let old = oldest.saturating_add(self.writeback_after_ns) <= now;
+        (old || self.is_over_background_limit()).then_some(file)
     }
 
     /// When `writeback_due` will next return a file, assuming no further writes.
     pub fn writeback_next(&self, now: Time) -> Option<Time> {
         let oldest = self.oldest()?;
-        Some(if self.pressed() { now } else { oldest.saturating_add(self.after_ns).max(now) })
+        Some(if self.is_over_background_limit() {
+            now
+        } else {
+            oldest.saturating_add(self.writeback_after_ns).max(now)
+        })
     }
 
     /// Whether the dirty bytes that are not in flight exceed half of the limit.
-    fn pressed(&self) -> bool {
-        self.total - self.flying > self.limit / 2
+    fn is_over_background_limit(&self) -> bool {
+        self.total - self.in_flight > self.limit / 2
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DiskParams as DiskLaw;

@@ -12,7 +12,7 @@ use host::Chunks;
 static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
 
 /// A list of extents outside a file, as (offset, bytes).
-pub(crate) type Cuttings = Vec<(u64, Bytes)>;
+pub(crate) type ExtentList = Vec<(u64, Bytes)>;
 
 /// Non-overlapping, non-empty slices by their offset.
 #[derive(Clone, Debug, Default)]
@@ -40,8 +40,8 @@ impl Extents {
     }
 
     /// Inserts extents, such as those that `remove_range` returned. Their ranges must be empty.
-    pub fn put_all(&mut self, cuttings: Cuttings) {
-        for (at, part) in cuttings {
+    pub fn put_all(&mut self, extents: ExtentList) {
+        for (at, part) in extents {
             self.put(at, part);
         }
     }
@@ -55,17 +55,17 @@ impl Extents {
     }
 
     /// Removes and returns everything in `from..to`.
-    pub fn cut(&mut self, from: u64, to: u64) -> Cuttings {
+    pub fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
         if from >= to
             || self.map.last_key_value().is_none_or(|(at, last)| end_of(*at, last) <= from)
         {
-            return Cuttings::new();
+            return ExtentList::new();
         }
         self.split(from);
         self.split(to);
-        let cut: Cuttings = self.map.extract_if(from..to, |_, _| true).collect();
-        self.bytes -= size_of(&cut);
-        cut
+        let removed: ExtentList = self.map.extract_if(from..to, |_, _| true).collect();
+        self.bytes -= total_len(&removed);
+        removed
     }
 
     /// The number of stored bytes in `from..to`.
@@ -108,13 +108,13 @@ impl Extents {
 
 fn push_zeroes(out: &mut Chunks, mut count: u64) {
     while count > 0 {
-        let here = count.min(ZEROES.len() as u64);
-        out.push(Bytes::from_static(&ZEROES[..here as usize]));
-        count -= here;
+        let len = count.min(ZEROES.len() as u64);
+        out.push(Bytes::from_static(&ZEROES[..len as usize]));
+        count -= len;
     }
 }
 
 /// The total number of bytes in a list of extents.
-pub(crate) fn size_of(cuttings: &Cuttings) -> u64 {
-    cuttings.iter().map(|(_, part)| part.len() as u64).sum()
+pub(crate) fn total_len(extents: &ExtentList) -> u64 {
+    extents.iter().map(|(_, part)| part.len() as u64).sum()
 }

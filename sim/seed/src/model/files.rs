@@ -26,16 +26,16 @@ use host::{Chunks, OpenMode};
 
 pub use super::inode::Sector;
 use super::inode::{Inode, Tear};
-use super::latent::Shows;
+use super::latent::DamageVisibility;
 
+mod damage_report;
 mod entry;
-mod harm;
+mod faults;
 mod names;
-mod toll;
 
-use entry::Entry;
+pub use damage_report::DamageReport;
 pub use entry::FileNo;
-pub use toll::Toll;
+use entry::JournalEntry;
 
 /// An fsync in progress: the position, in the changes of a file or of the directory, up to which it
 /// makes them durable.
@@ -71,21 +71,21 @@ pub struct Files {
     used: u64,
     inodes: BTreeMap<FileNo, Inode>,
     names: BTreeMap<String, FileNo>,
-    journal: Vec<Entry>,
+    journal: Vec<JournalEntry>,
     /// The sequence number of the journal's first operation.
     journal_first: u64,
     /// The journal position up to which directory fsyncs have falsely reported success.
-    journal_promised: u64,
+    journal_acked: u64,
     next_file: FileNo,
     /// The damage that has become visible since the last `take_toll`.
-    toll: Toll,
+    damage: DamageReport,
     /// Whether any file has a range that is unreadable or differs from what was acknowledged as
     /// durable.
-    spoiled: bool,
+    has_bad_ranges: bool,
 }
 
-fn error<T>(kind: ErrorKind, what: String) -> io::Result<T> {
-    Err(io::Error::new(kind, what))
+fn error<T>(kind: ErrorKind, message: String) -> io::Result<T> {
+    Err(io::Error::new(kind, message))
 }
 
 impl Files {
@@ -105,10 +105,12 @@ impl Files {
                 file
             }
             (Some(&file), _) => file,
-            (None, OpenMode::Existing) => return error(ErrorKind::NotFound, missing(path)),
+            (None, OpenMode::Existing) => {
+                return error(ErrorKind::NotFound, not_found_message(path));
+            }
             (None, _) => self.create(path),
         };
-        self.inode_mut(file)?.opens += 1;
+        self.inode_mut(file)?.open_count += 1;
         Ok(file)
     }
 
@@ -149,10 +151,10 @@ impl Files {
     /// Unlinks a file. The file is deleted once it is no longer open.
     pub fn remove(&mut self, path: &str) -> io::Result<()> {
         let Some(file) = self.names.remove(path) else {
-            return error(ErrorKind::NotFound, missing(path));
+            return error(ErrorKind::NotFound, not_found_message(path));
         };
-        self.journal.push(Entry::Remove { path: path.into(), file });
-        self.unname(file);
+        self.journal.push(JournalEntry::Remove { path: path.into(), file });
+        self.mark_unlinked(file);
         Ok(())
     }
 
@@ -185,10 +187,10 @@ impl Files {
                 let count = mark.mark.saturating_sub(self.journal_first);
                 let count = count.min(self.journal.len() as u64);
                 self.journal_first += count;
-                let settled: Vec<Entry> = self.journal.drain(..count as usize).collect();
-                for entry in settled {
+                let synced: Vec<JournalEntry> = self.journal.drain(..count as usize).collect();
+                for entry in synced {
                     if let Some(file) = entry.detached() {
-                        self.collect(file);
+                        self.delete_if_unreachable(file);
                     }
                 }
             }
@@ -203,8 +205,8 @@ impl Files {
     /// The length of the prefix of a file that any power loss would leave unchanged. Zero if the
     /// file's name is not durable.
     pub fn durable_len(&self, path: &str) -> u64 {
-        let promised = self.journal_promised.saturating_sub(self.journal_first) as usize;
-        if self.journal.iter().skip(promised).any(|entry| entry.touches(path)) {
+        let acked = self.journal_acked.saturating_sub(self.journal_first) as usize;
+        if self.journal.iter().skip(acked).any(|entry| entry.touches(path)) {
             return 0;
         }
         self.names.get(path).map_or(0, |file| self.inodes[file].durable_len())
@@ -228,7 +230,7 @@ impl Files {
     /// The bytes that the files hold in memory, including old contents that only a power loss could
     /// restore.
     pub fn bytes(&self) -> u64 {
-        self.inodes.values().map(Inode::held).sum()
+        self.inodes.values().map(Inode::memory_bytes).sum()
     }
 
     /// Free bytes.
@@ -250,21 +252,21 @@ impl Files {
     /// Closes one handle from `open`. An unlinked file is deleted when its last handle is closed.
     pub fn close(&mut self, file: FileNo) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
-        let was_live = inode.live();
-        inode.opens = inode.opens.saturating_sub(1);
+        let was_live = inode.is_live();
+        inode.open_count = inode.open_count.saturating_sub(1);
         self.after_detach(file, was_live);
     }
 
     /// Applies a process crash: all files are closed, and no writes are lost.
     pub fn crash(&mut self) {
         self.close_all();
-        self.emerge(Shows::Restart);
-        self.sweep();
+        self.reveal_damage(DamageVisibility::Restart);
+        self.delete_unreachable();
     }
 
     fn close_all(&mut self) {
         for inode in self.inodes.values_mut() {
-            inode.opens = 0;
+            inode.open_count = 0;
         }
     }
 
@@ -273,17 +275,17 @@ impl Files {
     /// `tear` gives a sector size and each sector's outcome, the surviving data is also torn.
     pub fn power_loss(
         &mut self,
-        draw: &mut impl FnMut(&str, u64) -> u64,
+        sample: &mut impl FnMut(&str, u64) -> u64,
         mut tear: Option<(u64, &mut Fates<'_>)>,
     ) -> Vec<Survivor> {
         let mut survivors = Vec::new();
         let entries = self.journal.len() as u64;
         if entries > 0 {
-            let kept = draw("", entries).min(entries);
-            let gone = self.journal_first + kept < self.journal_promised;
-            self.toll.forgot |= gone;
-            self.toll.gone |= gone;
-            let before = self.unsynced();
+            let kept = sample("", entries).min(entries);
+            let gone = self.journal_first + kept < self.journal_acked;
+            self.damage.forgot |= gone;
+            self.damage.gone |= gone;
+            let unsynced_before = self.unsynced();
             self.undo_journal(kept as usize);
             survivors.push(Survivor {
                 path: String::new(),
@@ -292,21 +294,21 @@ impl Files {
             });
             // A file that has lost its name has lost its data too.
             let named: BTreeSet<FileNo> = self.names.values().copied().collect();
-            let nameless = before.into_iter().filter(|(file, ..)| !named.contains(file));
-            survivors.extend(nameless.map(|(_, path, dirty_bytes)| Survivor {
+            let unlinked = unsynced_before.into_iter().filter(|(file, ..)| !named.contains(file));
+            survivors.extend(unlinked.map(|(_, path, dirty_bytes)| Survivor {
                 path,
                 dirty_bytes,
                 kept_bytes: 0,
             }));
         }
         self.close_all();
-        self.sweep();
+        self.delete_unreachable();
         for (path, file) in &self.names {
             let inode = self.inodes.get_mut(file).expect("every directory entry has an inode");
             let dirty_bytes = inode.dirty();
             if dirty_bytes > 0 {
-                let believed = inode.believed();
-                let kept = draw(path, dirty_bytes).min(dirty_bytes);
+                let acked_bytes = inode.falsely_acked_bytes();
+                let kept = sample(path, dirty_bytes).min(dirty_bytes);
                 let kept_bytes = match &mut tear {
                     None => inode.power_loss(kept, None),
                     Some((sector, fates)) => {
@@ -314,14 +316,14 @@ impl Files {
                         inode.power_loss(kept, Some(&mut Tear { sector: *sector, fate }))
                     }
                 };
-                let gone = kept_bytes < believed;
-                self.toll.forgot |= gone;
-                self.toll.gone |= gone;
+                let gone = kept_bytes < acked_bytes;
+                self.damage.forgot |= gone;
+                self.damage.gone |= gone;
                 survivors.push(Survivor { path: path.clone(), dirty_bytes, kept_bytes });
             }
         }
-        self.emerge(Shows::PowerLoss);
-        self.sweep();
+        self.reveal_damage(DamageVisibility::PowerLoss);
+        self.delete_unreachable();
         survivors
     }
 
@@ -342,15 +344,15 @@ impl Files {
     ) -> Vec<Survivor> {
         let kept: BTreeMap<&str, u64> =
             record.iter().map(|s| (s.path.as_str(), s.kept_bytes)).collect();
-        self.power_loss(&mut |what, _| kept.get(what).copied().unwrap_or(0), tear)
+        self.power_loss(&mut |path, _| kept.get(path).copied().unwrap_or(0), tear)
     }
 
     fn create(&mut self, path: &str) -> FileNo {
         let file = self.next_file;
         self.next_file += 1;
-        self.inodes.insert(file, Inode::named());
+        self.inodes.insert(file, Inode::new_linked());
         self.names.insert(path.into(), file);
-        self.journal.push(Entry::Create { path: path.into() });
+        self.journal.push(JournalEntry::Create { path: path.into() });
         file
     }
 
@@ -367,7 +369,7 @@ impl Files {
         let before = inode.stored();
         change(inode);
         let after = inode.stored();
-        let live = inode.live();
+        let live = inode.is_live();
         if live {
             self.used = self.used - before + after;
         }
@@ -375,57 +377,61 @@ impl Files {
     }
 
     fn check_space(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
-        let most: u64 = extents.iter().map(|(_, rope)| rope.len()).sum();
-        let left = self.space_left();
+        let max_growth: u64 = extents.iter().map(|(_, rope)| rope.len()).sum();
+        let free = self.space_left();
         let inode = self.inode_mut(file)?;
         if extents.iter().any(|(at, rope)| at.checked_add(rope.len()).is_none()) {
             return error(ErrorKind::InvalidInput, "a write beyond the largest offset".into());
         }
         // Overwrites need no new space. The exact growth is computed only if the upper bound does
         // not fit.
-        if most > left {
+        if max_growth > free {
             let growth: u64 = extents.iter().map(|(at, r)| inode.growth(*at, r.len())).sum();
-            if growth > left {
-                return error(ErrorKind::StorageFull, format!("{growth} bytes, {left} are free"));
+            if growth > free {
+                return error(ErrorKind::StorageFull, format!("{growth} bytes, {free} are free"));
             }
         }
         Ok(())
     }
 
-    fn unname(&mut self, file: FileNo) {
+    fn mark_unlinked(&mut self, file: FileNo) {
         let inode = self.inodes.get_mut(&file).expect("every directory entry has an inode");
-        let was_live = inode.live();
-        inode.named = false;
+        let was_live = inode.is_live();
+        inode.is_linked = false;
         self.after_detach(file, was_live);
     }
 
     /// Frees a file's space if it has just lost its last name or its last open handle.
     fn after_detach(&mut self, file: FileNo, was_live: bool) {
         let inode = &self.inodes[&file];
-        if was_live && !inode.live() {
+        if was_live && !inode.is_live() {
             self.used -= inode.stored();
         }
-        self.collect(file);
+        self.delete_if_unreachable(file);
     }
 
     /// Deletes an unlinked, closed file, unless undoing the journal could restore its name.
-    fn collect(&mut self, file: FileNo) {
-        let dead = self.inodes.get(&file).is_some_and(|inode| !inode.live());
+    fn delete_if_unreachable(&mut self, file: FileNo) {
+        let dead = self.inodes.get(&file).is_some_and(|inode| !inode.is_live());
         if dead && !self.journal.iter().any(|entry| entry.detached() == Some(file)) {
             self.inodes.remove(&file);
         }
     }
 
     /// Deletes all unreachable files and recomputes the used bytes.
-    fn sweep(&mut self) {
+    fn delete_unreachable(&mut self) {
         let journal = &self.journal;
         self.inodes.retain(|file, inode| {
-            inode.live() || journal.iter().any(|entry| entry.detached() == Some(*file))
+            inode.is_live() || journal.iter().any(|entry| entry.detached() == Some(*file))
         });
-        self.used = self.inodes.values().filter(|i| i.live()).map(Inode::stored).sum();
+        self.used = self.inodes.values().filter(|i| i.is_live()).map(Inode::stored).sum();
     }
 }
 
-fn missing(path: &str) -> String {
+fn not_found_message(path: &str) -> String {
     format!("no file `{path}`")
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DamageReport as Toll;

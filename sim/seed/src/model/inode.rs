@@ -18,14 +18,14 @@ use std::collections::VecDeque;
 use host::Chunks;
 
 use super::Time;
-use super::extents::{Cuttings, Extents, size_of};
-use super::latent::{Latents, clip};
+use super::extents::{ExtentList, Extents, total_len};
+use super::latent::{LatentDamage, clip};
 
 mod damage;
-mod harm;
+mod faults;
 
-pub(crate) use damage::Emerged;
-use damage::Harmed;
+use damage::CorruptRange;
+pub(crate) use damage::RevealedDamage;
 pub use damage::{Sector, Tear};
 
 /// The size of the unit that a device writes atomically.
@@ -33,20 +33,20 @@ pub(crate) const SECTOR: u64 = 512;
 
 /// How many fsyncs must have extended a file, including the one that covered a byte, before damage
 /// to that byte cannot be mistaken for a torn write at the end.
-const SEALS: usize = 4;
+const SEALING_FSYNCS: usize = 4;
 
 #[derive(Clone, Debug)]
 struct Overwrite {
     at: u64,
     len: u64,
     old_len: u64,
-    old: Cuttings,
+    old: ExtentList,
 }
 
 #[derive(Clone, Debug)]
 struct Resize {
     old_len: u64,
-    old: Cuttings,
+    old: ExtentList,
 }
 
 /// The undo record of one change. Most changes are appends, so the other variants are boxed.
@@ -58,7 +58,7 @@ enum Undo {
 }
 
 impl Undo {
-    fn weight(&self) -> u64 {
+    fn dirty_bytes(&self) -> u64 {
         match self {
             Undo::Append { len, .. } => *len,
             Undo::Overwrite(o) => o.len,
@@ -66,16 +66,16 @@ impl Undo {
         }
     }
 
-    fn held(&self) -> u64 {
+    fn retained_bytes(&self) -> u64 {
         match self {
             Undo::Append { .. } => 0,
-            Undo::Overwrite(o) => size_of(&o.old),
-            Undo::Resize(r) => size_of(&r.old),
+            Undo::Overwrite(o) => total_len(&o.old),
+            Undo::Resize(r) => total_len(&r.old),
         }
     }
 
     /// The length of the file's prefix that this change does not touch.
-    fn floor(&self, len: u64) -> u64 {
+    fn untouched_len(&self, len: u64) -> u64 {
         match self {
             Undo::Append { at, .. } => *at,
             Undo::Overwrite(o) => o.at.min(o.old_len),
@@ -91,38 +91,38 @@ pub(crate) struct Inode {
     len: u64,
     log: VecDeque<Undo>,
     /// The sequence number of the log's first change. Numbers are never reused.
-    first: u64,
+    first_seq: u64,
     dirty: u64,
     /// Bytes that only the log holds.
     undo_bytes: u64,
     /// The number of changes in the log that are not appends.
-    others: usize,
+    non_appends: usize,
     /// The ranges where the device's contents differ from what reads return.
-    latents: Latents,
+    latent_damage: LatentDamage,
     /// The lying fsyncs, each as (when its data really becomes durable, the mark up to which it was
     /// acknowledged).
-    claims: Vec<(Time, u64)>,
+    lying_fsyncs: Vec<(Time, u64)>,
     /// The durable lengths after the last fsyncs that extended the file, oldest first.
-    seals: [u64; SEALS],
+    synced_lens: [u64; SEALING_FSYNCS],
     /// The unreadable ranges, as (from, to, the plan entry that caused it).
     unreadable: Vec<(u64, u64, usize)>,
     /// The ranges whose contents differ from what was acknowledged as durable.
-    harmed: Vec<Harmed>,
+    corrupt_ranges: Vec<CorruptRange>,
     /// The number of open handles.
-    pub opens: u32,
+    pub open_count: u32,
     /// Whether the file currently has a directory entry.
-    pub named: bool,
+    pub is_linked: bool,
 }
 
 impl Inode {
     /// Creates an empty file that has a directory entry.
-    pub fn named() -> Inode {
-        Inode { named: true, ..Inode::default() }
+    pub fn new_linked() -> Inode {
+        Inode { is_linked: true, ..Inode::default() }
     }
 
     /// Whether the file has a directory entry or an open handle.
-    pub fn live(&self) -> bool {
-        self.named || self.opens > 0
+    pub fn is_live(&self) -> bool {
+        self.is_linked || self.open_count > 0
     }
 
     pub fn len(&self) -> u64 {
@@ -140,7 +140,7 @@ impl Inode {
     }
 
     /// The bytes held in memory, including those that only the undo log holds.
-    pub fn held(&self) -> u64 {
+    pub fn memory_bytes(&self) -> u64 {
         self.data.bytes() + self.undo_bytes
     }
 
@@ -160,15 +160,20 @@ impl Inode {
             return;
         }
         if at == self.len {
-            self.note(Undo::Append { at, len });
+            self.push_undo(Undo::Append { at, len });
         } else {
-            let old = self.data.cut(at, at + len);
-            self.note(Undo::Overwrite(Box::new(Overwrite { at, len, old_len: self.len, old })));
+            let old = self.data.remove_range(at, at + len);
+            self.push_undo(Undo::Overwrite(Box::new(Overwrite {
+                at,
+                len,
+                old_len: self.len,
+                old,
+            })));
         }
         self.data.put_rope(at, rope);
         self.len = self.len.max(at + len);
-        if self.is_harmed() {
-            self.mend(at, at + len);
+        if self.has_damage() {
+            self.repair(at, at + len);
         }
     }
 
@@ -176,35 +181,35 @@ impl Inode {
         if len == self.len {
             return;
         }
-        let old = self.data.cut(len, self.len);
-        self.note(Undo::Resize(Box::new(Resize { old_len: self.len, old })));
+        let old = self.data.remove_range(len, self.len);
+        self.push_undo(Undo::Resize(Box::new(Resize { old_len: self.len, old })));
         self.len = len;
-        self.seals = self.seals.map(|seal| seal.min(len));
-        if self.is_harmed() {
-            self.mend(len, u64::MAX);
+        self.synced_lens = self.synced_lens.map(|synced_len| synced_len.min(len));
+        if self.has_damage() {
+            self.repair(len, u64::MAX);
         }
     }
 
     /// The log position just after the changes made so far.
     pub fn mark(&self) -> u64 {
-        self.first + self.log.len() as u64
+        self.first_seq + self.log.len() as u64
     }
 
     /// Makes the changes before `mark` durable.
     pub fn sync(&mut self, mark: u64) {
-        let before = self.first;
-        while self.first < mark {
+        let before = self.first_seq;
+        while self.first_seq < mark {
             let Some(undo) = self.log.pop_front() else { break };
-            self.first += 1;
-            self.forget(&undo);
+            self.first_seq += 1;
+            self.uncount(&undo);
         }
-        if self.first > before {
-            self.claims.retain(|(_, promised)| *promised > self.first);
-            self.harmed.retain(|harmed| !harmed.mended_by(self.first));
+        if self.first_seq > before {
+            self.lying_fsyncs.retain(|(_, acked)| *acked > self.first_seq);
+            self.corrupt_ranges.retain(|range| !range.is_repaired_by(self.first_seq));
             let durable = self.durable_len();
-            if durable > self.seals[SEALS - 1] {
-                self.seals.rotate_left(1);
-                self.seals[SEALS - 1] = durable;
+            if durable > self.synced_lens[SEALING_FSYNCS - 1] {
+                self.synced_lens.rotate_left(1);
+                self.synced_lens[SEALING_FSYNCS - 1] = durable;
             }
         }
     }
@@ -212,13 +217,17 @@ impl Inode {
     /// The length of the file's prefix that the node may assume survives any power loss. It
     /// includes data acknowledged by a lying fsync and data that was silently damaged.
     pub fn durable_len(&self) -> u64 {
-        let whole = self.len;
+        let file_len = self.len;
         // Later appends have higher offsets, so if there are only appends, the first one decides.
-        let relevant = if self.others == 0 { 1 } else { self.log.len() };
-        let promised = self.promised().saturating_sub(self.first) as usize;
-        let open = self.log.iter().skip(promised).take(relevant);
-        let floor = open.map(|undo| undo.floor(whole)).fold(whole, u64::min);
-        if self.latents.is_empty() { floor } else { floor.min(self.latents.told_from()) }
+        let relevant = if self.non_appends == 0 { 1 } else { self.log.len() };
+        let acked = self.acked_mark().saturating_sub(self.first_seq) as usize;
+        let unsynced = self.log.iter().skip(acked).take(relevant);
+        let untouched = unsynced.map(|undo| undo.untouched_len(file_len)).fold(file_len, u64::min);
+        if self.latent_damage.is_empty() {
+            untouched
+        } else {
+            untouched.min(self.latent_damage.first_unwritten())
+        }
     }
 
     /// Applies a power loss. The first `kept` of the `dirty` bytes survive, rounded down to the end
@@ -229,26 +238,26 @@ impl Inode {
         let next = self.mark();
         while self.dirty > kept {
             let undo = self.log.pop_back().expect("dirty bytes have undo records");
-            let before = self.dirty - undo.weight();
-            self.forget(&undo);
+            let before = self.dirty - undo.dirty_bytes();
+            self.uncount(&undo);
             let last = tear.is_some().then(|| undo.clone());
             let torn = self.revert(undo, kept.saturating_sub(before));
             self.dirty = before + torn;
             if torn > 0 {
                 // Log the surviving part of this change, because it can be torn too. Nothing else
                 // reads the log now.
-                self.log.extend(last.map(|undo| undo.cut_to(torn)));
+                self.log.extend(last.map(|undo| undo.truncated(torn)));
                 break;
             }
         }
         let kept = self.dirty;
-        self.unmend();
+        self.undo_unsynced_repairs();
         self.tear(tear);
-        self.first = next;
+        self.first_seq = next;
         self.log.clear();
-        (self.dirty, self.undo_bytes, self.others) = (0, 0, 0);
-        self.claims.clear();
-        self.seals = self.seals.map(|seal| seal.min(self.len));
+        (self.dirty, self.undo_bytes, self.non_appends) = (0, 0, 0);
+        self.lying_fsyncs.clear();
+        self.synced_lens = self.synced_lens.map(|synced_len| synced_len.min(self.len));
         kept
     }
 
@@ -256,7 +265,7 @@ impl Inode {
     /// Returns the number of bytes kept.
     fn revert(&mut self, undo: Undo, keep: u64) -> u64 {
         let (at, len, old_len, old) = match undo {
-            Undo::Append { at, len } => (at, len, at, Cuttings::new()),
+            Undo::Append { at, len } => (at, len, at, ExtentList::new()),
             Undo::Overwrite(o) => (o.at, o.len, o.old_len, o.old),
             Undo::Resize(r) => {
                 // Whether the file was truncated or extended with a hole, it has no data beyond its
@@ -268,28 +277,28 @@ impl Inode {
         };
         let torn_end = ((at + keep) / SECTOR * SECTOR).max(at);
         let new: Vec<_> = self.data.pieces(at, torn_end).collect();
-        self.data.cut(at, at + len);
+        self.data.remove_range(at, at + len);
         self.data.put_all(old);
         self.len = old_len;
         if torn_end > at {
-            self.data.cut(at, torn_end);
+            self.data.remove_range(at, torn_end);
             self.data.put_all(new);
             self.len = self.len.max(torn_end);
         }
         torn_end - at
     }
 
-    fn note(&mut self, undo: Undo) {
-        self.dirty += undo.weight();
-        self.undo_bytes += undo.held();
-        self.others += usize::from(!matches!(undo, Undo::Append { .. }));
+    fn push_undo(&mut self, undo: Undo) {
+        self.dirty += undo.dirty_bytes();
+        self.undo_bytes += undo.retained_bytes();
+        self.non_appends += usize::from(!matches!(undo, Undo::Append { .. }));
         self.log.push_back(undo);
     }
 
     /// Subtracts a change that was removed from the log from the counters.
-    fn forget(&mut self, undo: &Undo) {
-        self.dirty -= undo.weight();
-        self.undo_bytes -= undo.held();
-        self.others -= usize::from(!matches!(undo, Undo::Append { .. }));
+    fn uncount(&mut self, undo: &Undo) {
+        self.dirty -= undo.dirty_bytes();
+        self.undo_bytes -= undo.retained_bytes();
+        self.non_appends -= usize::from(!matches!(undo, Undo::Append { .. }));
     }
 }

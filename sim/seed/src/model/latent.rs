@@ -14,11 +14,11 @@
 
 use bytes::Bytes;
 
-use super::extents::Cuttings;
+use super::extents::ExtentList;
 
 /// When latent disk damage becomes visible to reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Shows {
+pub enum DamageVisibility {
     /// At the next read.
     Now,
     /// At the next boot, because the cache has dropped these pages.
@@ -33,14 +33,14 @@ pub struct Cause {
     /// The index of the plan entry that caused the damage.
     pub line: usize,
     /// When the damage becomes visible.
-    pub shows: Shows,
+    pub shows: DamageVisibility,
     /// Whether and how the node can detect the damage.
-    pub counts: Counts,
+    pub counts: DamageKind,
 }
 
 /// Classifies disk damage by whether and how the node can detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Counts {
+pub enum DamageKind {
     /// Checksums can detect the damage. The host counts as damaged.
     Damaged,
     /// The damage cannot be reliably detected. The host counts as having silently lost durable
@@ -52,97 +52,103 @@ pub enum Counts {
 
 /// The device's real contents in a damaged range.
 #[derive(Clone, Debug)]
-pub(crate) enum Held {
+pub(crate) enum DeviceContents {
     /// These extents, by offset in the file, with zeroes between them.
-    Bytes(Cuttings),
+    Bytes(ExtentList),
     /// Reads of the range fail.
     Unreadable,
 }
 
 /// A range of a file where the device's contents differ from the page cache.
 #[derive(Clone, Debug)]
-pub(crate) struct Latent {
+pub(crate) struct LatentRange {
     pub at: u64,
     pub len: u64,
-    pub held: Held,
+    pub contents: DeviceContents,
     pub cause: Cause,
 }
 
-impl Latent {
+impl LatentRange {
     fn end(&self) -> u64 {
         self.at + self.len
     }
 
     /// Returns the overlap of this range with `from..to`, if there is one.
-    fn part(&self, from: u64, to: u64) -> Option<Latent> {
+    fn intersect(&self, from: u64, to: u64) -> Option<LatentRange> {
         let at = self.at.max(from);
         let end = self.end().min(to);
-        let held = match &self.held {
-            Held::Unreadable => Held::Unreadable,
-            Held::Bytes(cuttings) => Held::Bytes(clip(cuttings, at, end)),
+        let contents = match &self.contents {
+            DeviceContents::Unreadable => DeviceContents::Unreadable,
+            DeviceContents::Bytes(extents) => DeviceContents::Bytes(clip(extents, at, end)),
         };
-        (at < end).then(|| Latent { at, len: end - at, held, cause: self.cause })
+        (at < end).then(|| LatentRange { at, len: end - at, contents, cause: self.cause })
     }
 }
 
 /// Returns the parts of the extents that are within `from..to`.
-pub(crate) fn clip(cuttings: &Cuttings, from: u64, to: u64) -> Cuttings {
-    let one = |(at, part): &(u64, Bytes)| {
+pub(crate) fn clip(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
+    let clip_extent = |(at, part): &(u64, Bytes)| {
         let a = (*at).max(from);
         let b = (at + part.len() as u64).min(to);
         (a < b).then(|| (a, part.slice((a - at) as usize..(b - at) as usize)))
     };
-    cuttings.iter().filter_map(one).collect()
+    extents.iter().filter_map(clip_extent).collect()
 }
 
 /// All latent damage of one file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Latents(Vec<Latent>);
+pub(crate) struct LatentDamage(Vec<LatentRange>);
 
-impl Latents {
+impl LatentDamage {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Adds a damaged range, replacing any damage that it overlaps.
-    pub fn put(&mut self, latent: Latent) {
-        self.mend(latent.at, latent.end());
+    pub fn put(&mut self, latent: LatentRange) {
+        self.repair(latent.at, latent.end());
         if latent.len > 0 {
             self.0.push(latent);
         }
     }
 
     /// Removes the damage in a range that was overwritten or truncated.
-    pub fn mend(&mut self, from: u64, to: u64) {
+    pub fn repair(&mut self, from: u64, to: u64) {
         if from >= to || self.0.iter().all(|l| l.end() <= from || l.at >= to) {
             return;
         }
-        let apart = |l: Latent| [l.part(0, from), l.part(to, u64::MAX)];
-        self.0 = std::mem::take(&mut self.0).into_iter().flat_map(apart).flatten().collect();
+        let split_around = |l: LatentRange| [l.intersect(0, from), l.intersect(to, u64::MAX)];
+        self.0 = std::mem::take(&mut self.0).into_iter().flat_map(split_around).flatten().collect();
     }
 
     /// The offset of the first byte whose fsync failed, or `u64::MAX` if there is none.
-    pub fn told_from(&self) -> u64 {
-        let told = self.0.iter().filter(|l| l.cause.counts == Counts::Told);
-        told.map(|l| l.at).min().unwrap_or(u64::MAX)
+    pub fn first_unwritten(&self) -> u64 {
+        let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
+        unwritten.map(|l| l.at).min().unwrap_or(u64::MAX)
     }
 
     /// The parts of `from..to` that a failed fsync left unwritten.
-    pub fn unwritten(&self, from: u64, to: u64) -> Vec<Latent> {
-        let told = self.0.iter().filter(|l| l.cause.counts == Counts::Told);
-        told.filter_map(|l| l.part(from, to)).collect()
+    pub fn unwritten(&self, from: u64, to: u64) -> Vec<LatentRange> {
+        let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
+        unwritten.filter_map(|l| l.intersect(from, to)).collect()
     }
 
     /// Removes the parts of `from..to` that a failed fsync left unwritten, and keeps all other
     /// damage.
     pub fn forget_unwritten(&mut self, from: u64, to: u64) {
         for part in self.unwritten(from, to) {
-            self.mend(part.at, part.end());
+            self.repair(part.at, part.end());
         }
     }
 
     /// Removes and returns the damage that becomes visible by `when`.
-    pub fn emerge(&mut self, when: Shows) -> Vec<Latent> {
+    pub fn take_visible(&mut self, when: DamageVisibility) -> Vec<LatentRange> {
         self.0.extract_if(.., |l| l.cause.shows <= when).collect()
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DamageKind as Counts;
+#[doc(hidden)]
+pub use self::DamageVisibility as Shows;

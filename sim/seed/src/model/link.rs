@@ -23,11 +23,11 @@ use super::{MILLION, Time, transfer_ns};
 
 /// The retransmission limit, like Linux's `tcp_retries2`. After more consecutive losses than this,
 /// a stream's message counts as held.
-const MOST_LOSSES: u32 = 15;
+const MAX_LOSSES: u32 = 15;
 
 /// The latency, bandwidth and loss parameters of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LinkLaw {
+pub struct LinkParams {
     /// Time from the last byte sent to its arrival.
     pub latency: Quantiles,
     /// Bytes per second; zero is unlimited.
@@ -40,16 +40,16 @@ pub struct LinkLaw {
     pub retransmit_max_ns: u64,
 }
 
-impl LinkLaw {
+impl LinkParams {
     /// The retransmission timeout after attempt number `attempt`, counted from 0. It doubles up to
     /// the maximum.
     pub fn retry_delay(&self, attempt: u32) -> u64 {
-        doubled(self.retransmit_ns, self.retransmit_max_ns, attempt)
+        exponential_backoff(self.retransmit_ns, self.retransmit_max_ns, attempt)
     }
 }
 
 /// Returns the timeout `first` doubled `times` times, capped at `max`.
-pub(crate) fn doubled(first: u64, max: u64, times: u32) -> u64 {
+pub(crate) fn exponential_backoff(first: u64, max: u64, times: u32) -> u64 {
     let factor = 1u64.checked_shl(times).unwrap_or(u64::MAX);
     first.saturating_mul(factor).min(max.max(first))
 }
@@ -73,7 +73,7 @@ pub use Fate as Verdict;
 #[derive(Clone, Debug, Default)]
 pub struct Link {
     /// The link's parameters in the absence of faults.
-    pub law: LinkLaw,
+    pub law: LinkParams,
     /// Latency that a fault adds.
     pub extra_latency_ns: u64,
     /// The loss rates that faults impose, each with its planned end. The highest rate applies,
@@ -81,19 +81,19 @@ pub struct Link {
     pub lossy: Vec<(Ratio, Time)>,
     /// A bandwidth that a fault imposes instead of the link's own.
     pub bandwidth: Option<Rate>,
-    cut: u32,
+    partition_count: u32,
     free_at: Time,
 }
 
 impl Link {
     /// Creates an idle link without faults.
-    pub fn new(law: LinkLaw) -> Link {
-        Link { law, ..Link::default() }
+    pub fn new(params: LinkParams) -> Link {
+        Link { law: params, ..Link::default() }
     }
 
     /// Partitions the link. Partitions nest.
     pub fn cut(&mut self) {
-        self.cut += 1;
+        self.partition_count += 1;
     }
 
     /// Undoes one `cut`.
@@ -101,13 +101,13 @@ impl Link {
     /// # Panics
     /// If the link is not partitioned.
     pub fn heal(&mut self) {
-        assert!(self.cut > 0, "healed a link that is not partitioned");
-        self.cut -= 1;
+        assert!(self.partition_count > 0, "healed a link that is not partitioned");
+        self.partition_count -= 1;
     }
 
     /// Whether the link is partitioned.
     pub fn is_cut(&self) -> bool {
-        self.cut > 0
+        self.partition_count > 0
     }
 
     /// How long a message sent now would queue behind earlier messages.
@@ -117,24 +117,30 @@ impl Link {
 
     /// Sends a message on a stream. The arrival time ignores the stream's earlier messages; use
     /// `in_order` to account for them.
-    pub fn transmit(&mut self, now: Time, bytes: u64, draw_latency: u64, draw_loss: u64) -> Fate {
-        let losses = self.losses(now, draw_loss);
-        if self.is_cut() || losses > MOST_LOSSES {
+    pub fn transmit(
+        &mut self,
+        now: Time,
+        bytes: u64,
+        latency_sample: u64,
+        loss_sample: u64,
+    ) -> Fate {
+        let losses = self.losses(now, loss_sample);
+        if self.is_cut() || losses > MAX_LOSSES {
             return Fate::Held;
         }
-        let arrival = self.arrival(now, bytes, draw_latency);
-        Fate::Arrives(arrival.saturating_add(self.delay_of(losses)))
+        let arrival = self.arrival(now, bytes, latency_sample);
+        Fate::Arrives(arrival.saturating_add(self.retransmit_delay(losses)))
     }
 
     /// The sum of the retransmission timeouts for `losses` consecutive losses.
-    fn delay_of(&self, losses: u32) -> u64 {
+    fn retransmit_delay(&self, losses: u32) -> u64 {
         (0..losses).fold(0, |sum, n| self.law.retry_delay(n).saturating_add(sum))
     }
 
     /// The time until the final retransmission of a stream message that is sent now with this loss
     /// sample.
-    pub fn lost_for(&self, now: Time, draw_loss: u64) -> u64 {
-        self.delay_of(self.losses(now, draw_loss))
+    pub fn lost_for(&self, now: Time, loss_sample: u64) -> u64 {
+        self.retransmit_delay(self.losses(now, loss_sample))
     }
 
     /// Returns when the reader receives a stream message. `arrives` is its arrival time in
@@ -149,48 +155,52 @@ impl Link {
         &mut self,
         now: Time,
         bytes: u64,
-        draw_latency: u64,
-        draw_loss: u64,
+        latency_sample: u64,
+        loss_sample: u64,
     ) -> Fate {
         if self.is_cut() {
             return Fate::Lost;
         }
-        let arrives = self.arrival(now, bytes, draw_latency);
-        if self.loses(now, draw_loss) { Fate::Lost } else { Fate::Arrives(arrives) }
+        let arrives = self.arrival(now, bytes, latency_sample);
+        if self.loses(now, loss_sample) { Fate::Lost } else { Fate::Arrives(arrives) }
     }
 
     /// Queues the bytes for transmission and returns their arrival time, including the latency.
-    fn arrival(&mut self, now: Time, bytes: u64, draw_latency: u64) -> Time {
+    fn arrival(&mut self, now: Time, bytes: u64, latency_sample: u64) -> Time {
         let rate = self.bandwidth.unwrap_or(self.law.bandwidth);
         self.free_at = self.free_at.max(now).saturating_add(transfer_ns(bytes, rate));
-        let way = self.law.latency.at(draw_latency).saturating_add(self.extra_latency_ns);
-        self.free_at.saturating_add(way)
+        let latency = self.law.latency.at(latency_sample).saturating_add(self.extra_latency_ns);
+        self.free_at.saturating_add(latency)
     }
 
     /// The loss rate at time `at`.
     pub fn loss_at(&self, at: Time) -> Ratio {
         let lossy = self.lossy.iter().filter(|(_, until)| at < *until);
-        lossy.fold(self.law.loss, |most, (loss, _)| most.max(*loss))
+        lossy.fold(self.law.loss, |highest, (loss, _)| highest.max(*loss))
     }
 
     /// Whether a message that is sent now with this loss sample is lost at least once.
-    pub fn loses(&self, now: Time, draw: u64) -> bool {
-        self.losses(now, draw) > 0
+    pub fn loses(&self, now: Time, sample: u64) -> bool {
+        self.losses(now, sample) > 0
     }
 
     /// Returns the number of consecutive losses. The probability of at least `n` is the product of
     /// the loss rates at the first `n` attempts.
-    fn losses(&self, now: Time, draw: u64) -> u32 {
-        let mut bar: u128 = 1 << 64;
+    fn losses(&self, now: Time, sample: u64) -> u32 {
+        let mut threshold: u128 = 1 << 64;
         let mut at: Time = now;
-        for n in 0..=MOST_LOSSES {
+        for n in 0..=MAX_LOSSES {
             let ppm = u128::from(self.loss_at(at).0.min(MILLION as u32));
-            bar = bar * ppm / u128::from(MILLION);
-            if u128::from(draw) >= bar {
+            threshold = threshold * ppm / u128::from(MILLION);
+            if u128::from(sample) >= threshold {
                 return n;
             }
             at = at.saturating_add(self.law.retry_delay(n));
         }
-        MOST_LOSSES + 1
+        MAX_LOSSES + 1
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::LinkParams as LinkLaw;

@@ -40,7 +40,7 @@ host::settings! {
 
 /// The memory parameters of one kind of host and runtime. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MemoryLaw {
+pub struct MemoryParams {
     /// The runtime's garbage collector.
     pub collector: Collector,
     /// The memory use above which the system kills the process.
@@ -68,9 +68,9 @@ pub struct MemoryLaw {
     pub pause_per_large_mb_ns: u64,
 }
 
-impl MemoryLaw {
+impl MemoryParams {
     /// No memory limit and no collector. Used for clients.
-    pub const FREE: MemoryLaw = MemoryLaw {
+    pub const FREE: MemoryParams = MemoryParams {
         collector: Collector::None,
         limit: u64::MAX,
         heap_limit: u64::MAX,
@@ -87,9 +87,9 @@ impl MemoryLaw {
 
     /// How long a full collection stops the world.
     pub fn full_pause(&self, live: u64, large: u64) -> Time {
-        let priced = |bytes: u64, per_mb: u64| u128::from(bytes) * u128::from(per_mb);
-        let moved = priced(live, self.pause_per_live_mb_ns);
-        let moved = moved + priced(large, self.pause_per_large_mb_ns);
+        let cost = |bytes: u64, per_mb: u64| u128::from(bytes) * u128::from(per_mb);
+        let moved = cost(live, self.pause_per_live_mb_ns);
+        let moved = moved + cost(large, self.pause_per_large_mb_ns);
         let ns = u64::try_from(moved / u128::from(MILLION)).unwrap_or(u64::MAX);
         self.pause_base_ns.saturating_add(ns)
     }
@@ -122,7 +122,7 @@ impl Collection {
 
 /// The reason why an allocation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lack {
+pub enum AllocError {
     /// The runtime rejected the allocation, and the program continues.
     Refused,
     /// The process was killed for running out of memory.
@@ -135,34 +135,34 @@ pub enum Lack {
 /// The bytes of one memory claim: in small objects, in large objects, and the young part of the
 /// small ones.
 #[derive(Clone, Copy, Debug)]
-struct Claimed {
-    what: &'static str,
+struct ClaimUsage {
+    name: &'static str,
     small: u64,
     large: u64,
     young: u64,
     /// The generation in which `young` was counted.
-    born: u64,
+    generation: u64,
 }
 
 /// The memory of one host's process, across all its boots.
 #[derive(Debug, Default)]
 pub struct Heap {
-    law: MemoryLaw,
-    claims: Vec<Option<Claimed>>,
-    free: Vec<u64>,
-    small: u64,
-    large: u64,
+    params: MemoryParams,
+    claims: Vec<Option<ClaimUsage>>,
+    free_ids: Vec<u64>,
+    live_small: u64,
+    live_large: u64,
     /// Garbage in small objects of the current generation. The next two fields are garbage in older
     /// small objects and in large objects.
-    young: u64,
-    old: u64,
+    dead_young: u64,
+    dead_old: u64,
     dead_large: u64,
     /// The bytes of small objects allocated since the last collection. Each collection starts a new
     /// `generation`.
-    since: u64,
+    small_since_collection: u64,
     generation: u64,
     /// The memory use above which a full collection is due.
-    due_at: u64,
+    full_collection_threshold: u64,
     pending: Option<Collection>,
     peak: u64,
     allocated: u64,
@@ -170,9 +170,9 @@ pub struct Heap {
 
 impl Heap {
     /// Creates an empty heap.
-    pub fn new(law: MemoryLaw) -> Heap {
-        let mut heap = Heap { law, ..Heap::default() };
-        heap.plan();
+    pub fn new(params: MemoryParams) -> Heap {
+        let mut heap = Heap { params, ..Heap::default() };
+        heap.update_threshold();
         heap
     }
 
@@ -180,24 +180,24 @@ impl Heap {
     pub fn clear(&mut self) {
         let peak = self.peak;
         let allocated = self.allocated;
-        *self = Heap { peak, allocated, ..Heap::new(self.law) };
+        *self = Heap { peak, allocated, ..Heap::new(self.params) };
     }
 
     /// Allocates an object under a new claim, and returns the claim's id.
     ///
     /// # Errors
     /// If the object does not fit.
-    pub fn claim(&mut self, what: &'static str, bytes: u64) -> Result<u64, Lack> {
+    pub fn claim(&mut self, name: &'static str, bytes: u64) -> Result<u64, AllocError> {
         self.admit(bytes)?;
-        let claimed = Claimed { what, small: 0, large: 0, young: 0, born: self.generation };
-        let id = match self.free.pop() {
+        let usage = ClaimUsage { name, small: 0, large: 0, young: 0, generation: self.generation };
+        let id = match self.free_ids.pop() {
             Some(id) => id,
             None => {
                 self.claims.push(None);
                 self.claims.len() as u64 - 1
             }
         };
-        self.claims[id as usize] = Some(claimed);
+        self.claims[id as usize] = Some(usage);
         self.add(id, bytes);
         Ok(id)
     }
@@ -207,52 +207,52 @@ impl Heap {
     ///
     /// # Errors
     /// If the new object does not fit. The claim is then unchanged.
-    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), Lack> {
-        let Some(Some(claimed)) = self.claims.get(id as usize) else { return Ok(()) };
-        let has = claimed.small + claimed.large;
-        if bytes > has {
-            self.admit(bytes - has)?;
-            self.add(id, bytes - has);
+    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
+        let Some(Some(usage)) = self.claims.get(id as usize) else { return Ok(()) };
+        let current = usage.small + usage.large;
+        if bytes > current {
+            self.admit(bytes - current)?;
+            self.add(id, bytes - current);
         } else {
-            self.give_up(id, has - bytes);
+            self.shrink(id, current - bytes);
         }
         Ok(())
     }
 
     /// Releases a claim and drops all of its objects.
     pub fn release(&mut self, id: u64) {
-        let Some(Some(claimed)) = self.claims.get(id as usize) else { return };
-        self.give_up(id, claimed.small + claimed.large);
+        let Some(Some(usage)) = self.claims.get(id as usize) else { return };
+        self.shrink(id, usage.small + usage.large);
         self.claims[id as usize] = None;
-        self.free.push(id);
+        self.free_ids.push(id);
     }
 
     /// Allocates an object that becomes garbage immediately.
     ///
     /// # Errors
     /// If the object does not fit.
-    pub fn allocate(&mut self, bytes: u64) -> Result<(), Lack> {
+    pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
         self.admit(bytes)?;
-        match self.law.collector {
+        match self.params.collector {
             Collector::None => {}
-            _ if bytes >= self.law.large_object => self.dead_large += bytes,
-            _ => self.young += bytes,
+            _ if bytes >= self.params.large_object => self.dead_large += bytes,
+            _ => self.dead_young += bytes,
         }
         Ok(())
     }
 
     /// Runs a full collection, if there is a collector.
     pub fn collect(&mut self) {
-        if self.law.collector == Collector::None {
+        if self.params.collector == Collector::None {
             return;
         }
         let garbage = self.garbage();
-        let large = self.large + self.dead_large;
-        let ns = self.law.full_pause(self.small + self.large, large);
-        (self.young, self.old, self.dead_large) = (0, 0, 0);
-        (self.since, self.generation) = (0, self.generation + 1);
-        self.plan();
-        self.told(Collection { full: true, live: self.live(), garbage, ns });
+        let large = self.live_large + self.dead_large;
+        let ns = self.params.full_pause(self.live_small + self.live_large, large);
+        (self.dead_young, self.dead_old, self.dead_large) = (0, 0, 0);
+        (self.small_since_collection, self.generation) = (0, self.generation + 1);
+        self.update_threshold();
+        self.add_pending(Collection { full: true, live: self.live(), garbage, ns });
     }
 
     /// Takes the collection that recent requests triggered, if any. The caller must pause the
@@ -263,12 +263,12 @@ impl Heap {
 
     /// The live bytes, including the runtime's own.
     pub fn live(&self) -> u64 {
-        self.law.baseline + self.small + self.large
+        self.params.baseline + self.live_small + self.live_large
     }
 
     /// The bytes that are dropped but not yet collected.
     pub fn garbage(&self) -> u64 {
-        self.young + self.old + self.dead_large
+        self.dead_young + self.dead_old + self.dead_large
     }
 
     /// The process's memory use: live bytes plus garbage.
@@ -278,7 +278,7 @@ impl Heap {
 
     /// The peak memory use, over all boots.
     pub fn peak(&self) -> u64 {
-        self.peak.max(self.law.baseline)
+        self.peak.max(self.params.baseline)
     }
 
     /// All bytes that were ever allocated, over all boots.
@@ -289,25 +289,25 @@ impl Heap {
     /// Returns the total bytes and the number of claims for each claim name.
     pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
         let mut by_name: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
-        for claimed in self.claims.iter().flatten() {
-            let (bytes, count) = by_name.entry(claimed.what).or_default();
-            *bytes += claimed.small + claimed.large;
+        for usage in self.claims.iter().flatten() {
+            let (bytes, count) = by_name.entry(usage.name).or_default();
+            *bytes += usage.small + usage.large;
             *count += 1;
         }
         by_name
     }
 
     /// Accounts for one more object, collecting first if necessary. Fails if it does not fit.
-    fn admit(&mut self, bytes: u64) -> Result<(), Lack> {
-        if bytes > self.law.object_max {
-            return Err(Lack::Refused);
+    fn admit(&mut self, bytes: u64) -> Result<(), AllocError> {
+        if bytes > self.params.object_max {
+            return Err(AllocError::Refused);
         }
-        if self.law.collector != Collector::None {
+        if self.params.collector != Collector::None {
             self.make_room(bytes)?;
         }
         let held = self.held().saturating_add(bytes);
-        if held > self.law.limit {
-            return Err(Lack::Ended { held });
+        if held > self.params.limit {
+            return Err(AllocError::Ended { held });
         }
         self.allocated = self.allocated.saturating_add(bytes);
         self.peak = self.peak.max(held);
@@ -315,87 +315,93 @@ impl Heap {
     }
 
     /// Runs any collections that are due. Fails if the heap still has no room for `bytes`.
-    fn make_room(&mut self, bytes: u64) -> Result<(), Lack> {
-        if bytes < self.law.large_object {
-            self.since += bytes;
-            if self.since > self.law.young {
+    fn make_room(&mut self, bytes: u64) -> Result<(), AllocError> {
+        if bytes < self.params.large_object {
+            self.small_since_collection += bytes;
+            if self.small_since_collection > self.params.young {
                 self.collect_young();
-                self.since = bytes;
+                self.small_since_collection = bytes;
             }
         }
-        if self.held().saturating_add(bytes) > self.due_at {
+        if self.held().saturating_add(bytes) > self.full_collection_threshold {
             self.collect();
         }
         let held = self.held().saturating_add(bytes);
-        match self.law.collector {
-            _ if held <= self.law.heap_limit => Ok(()),
-            Collector::V8 => Err(Lack::Ended { held }),
-            _ => Err(Lack::Refused),
+        match self.params.collector {
+            _ if held <= self.params.heap_limit => Ok(()),
+            Collector::V8 => Err(AllocError::Ended { held }),
+            _ => Err(AllocError::Refused),
         }
     }
 
     fn collect_young(&mut self) {
-        let garbage = std::mem::take(&mut self.young);
+        let garbage = std::mem::take(&mut self.dead_young);
         self.generation += 1;
         let live = self.live();
-        let ns = self.law.young_pause_ns;
-        self.told(Collection { full: false, live, garbage, ns });
+        let ns = self.params.young_pause_ns;
+        self.add_pending(Collection { full: false, live, garbage, ns });
     }
 
-    fn told(&mut self, next: Collection) {
+    fn add_pending(&mut self, next: Collection) {
         self.pending = Some(self.pending.map_or(next, |before| before.then(next)));
     }
 
     /// Sets the threshold for the next full collection. It is normally the fraction `collect_at` of
     /// the heap limit. It is raised, if necessary, to leave headroom above the live data: half of
     /// the normal threshold or half of the remaining space, whichever is less.
-    fn plan(&mut self) {
-        let limit = self.law.heap_limit;
+    fn update_threshold(&mut self) {
+        let limit = self.params.heap_limit;
         let live = self.live();
-        let share = u128::from(limit) * u128::from(self.law.collect_at.0) / u128::from(MILLION);
-        let share = share as u64;
-        let beyond = live + limit.saturating_sub(live).min(share) / 2;
-        self.due_at = share.max(beyond).min(limit);
+        let normal = u128::from(limit) * u128::from(self.params.collect_at.0) / u128::from(MILLION);
+        let normal = normal as u64;
+        let with_headroom = live + limit.saturating_sub(live).min(normal) / 2;
+        self.full_collection_threshold = normal.max(with_headroom).min(limit);
     }
 
     /// Adds an admitted object to a claim.
     fn add(&mut self, id: u64, bytes: u64) {
-        let claimed = self.claims[id as usize].as_mut().expect("the claim exists");
-        if bytes >= self.law.large_object {
-            claimed.large += bytes;
-            self.large += bytes;
+        let usage = self.claims[id as usize].as_mut().expect("the claim exists");
+        if bytes >= self.params.large_object {
+            usage.large += bytes;
+            self.live_large += bytes;
         } else {
-            if claimed.born != self.generation {
-                (claimed.born, claimed.young) = (self.generation, 0);
+            if usage.generation != self.generation {
+                (usage.generation, usage.young) = (self.generation, 0);
             }
-            claimed.small += bytes;
-            claimed.young += bytes;
-            self.small += bytes;
+            usage.small += bytes;
+            usage.young += bytes;
+            self.live_small += bytes;
         }
     }
 
     /// Drops `bytes` from a claim.
-    fn give_up(&mut self, id: u64, bytes: u64) {
-        let claimed = self.claims[id as usize].as_mut().expect("the claim exists");
-        if claimed.born != self.generation {
-            (claimed.born, claimed.young) = (self.generation, 0);
+    fn shrink(&mut self, id: u64, bytes: u64) {
+        let usage = self.claims[id as usize].as_mut().expect("the claim exists");
+        if usage.generation != self.generation {
+            (usage.generation, usage.young) = (self.generation, 0);
         }
-        let large = if bytes >= self.law.large_object {
-            bytes.min(claimed.large)
+        let large = if bytes >= self.params.large_object {
+            bytes.min(usage.large)
         } else {
-            bytes.saturating_sub(claimed.small)
+            bytes.saturating_sub(usage.small)
         };
         let small = bytes - large;
-        let old = small.min(claimed.small - claimed.young);
-        claimed.large -= large;
-        claimed.small -= small;
-        claimed.young -= small - old;
-        self.large -= large;
-        self.small -= small;
-        if self.law.collector != Collector::None {
+        let old = small.min(usage.small - usage.young);
+        usage.large -= large;
+        usage.small -= small;
+        usage.young -= small - old;
+        self.live_large -= large;
+        self.live_small -= small;
+        if self.params.collector != Collector::None {
             self.dead_large += large;
-            self.old += old;
-            self.young += small - old;
+            self.dead_old += old;
+            self.dead_young += small - old;
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::AllocError as Lack;
+#[doc(hidden)]
+pub use self::MemoryParams as MemoryLaw;

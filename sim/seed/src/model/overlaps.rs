@@ -21,19 +21,19 @@ impl<T> Default for Overlaps<T> {
 
 impl<T: Copy> Overlaps<T> {
     /// Adds a value for a plan entry.
-    pub fn put(&mut self, line: usize, what: T) {
-        self.0.push((line, what));
+    pub fn put(&mut self, plan_entry: usize, value: T) {
+        self.0.push((plan_entry, value));
     }
 
     /// Removes and returns the plan entry's latest value, or `None` if it has none.
-    pub fn take(&mut self, line: usize) -> Option<T> {
-        let i = self.0.iter().rposition(|(owner, _)| *owner == line)?;
+    pub fn take(&mut self, plan_entry: usize) -> Option<T> {
+        let i = self.0.iter().rposition(|(owner, _)| *owner == plan_entry)?;
         Some(self.0.remove(i).1)
     }
 
     /// Whether the plan entry has a value.
-    pub fn has(&self, line: usize) -> bool {
-        self.0.iter().any(|(owner, _)| *owner == line)
+    pub fn has(&self, plan_entry: usize) -> bool {
+        self.0.iter().any(|(owner, _)| *owner == plan_entry)
     }
 
     /// Whether there are no values.
@@ -43,19 +43,19 @@ impl<T: Copy> Overlaps<T> {
 
     /// The plan entry that added the latest remaining value. Effects are attributed to it.
     pub fn latest(&self) -> Option<usize> {
-        self.0.last().map(|(line, _)| *line)
+        self.0.last().map(|(plan_entry, _)| *plan_entry)
     }
 
     /// The plan entry that most recently added this value.
-    pub fn latest_with(&self, what: T) -> Option<usize>
+    pub fn latest_with(&self, value: T) -> Option<usize>
     where
         T: PartialEq,
     {
-        self.0.iter().rfind(|(_, own)| *own == what).map(|(line, _)| *line)
+        self.0.iter().rfind(|(_, stored)| *stored == value).map(|(plan_entry, _)| *plan_entry)
     }
 
     /// Iterates over all values.
     pub fn all(&self) -> impl Iterator<Item = T> + '_ {
-        self.0.iter().map(|(_, what)| *what)
+        self.0.iter().map(|(_, value)| *value)
     }
 }

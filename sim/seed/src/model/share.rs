@@ -21,7 +21,7 @@ use super::{MILLION, Time};
 struct Job {
     id: u64,
     /// The remaining work, in millionths of a nanosecond at full speed.
-    left: u128,
+    remaining: u128,
 }
 
 #[derive(Debug, Default)]
@@ -36,14 +36,14 @@ struct Queue {
 struct Running<K> {
     key: K,
     /// The time up to which the running job's progress has been deducted from its remaining work.
-    since: Time,
+    charged_until: Time,
     slice_end: Time,
-    completes: Time,
+    completes_at: Time,
 }
 
 /// The next event on a server. At the same instant, completions come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
+enum ServerEvent {
     Completes,
     SliceEnds,
 }
@@ -51,11 +51,11 @@ enum What {
 /// A round-robin scheduler that shares servers among keyed job queues. The default value has no
 /// servers.
 #[derive(Debug, Default)]
-pub struct Share<K: Ord + Copy> {
+pub struct RoundRobin<K: Ord + Copy> {
     servers: Vec<Option<Running<K>>>,
     queues: BTreeMap<K, Queue>,
     /// The keys that have work, are not frozen and are waiting for a server, in round-robin order.
-    line: VecDeque<K>,
+    run_queue: VecDeque<K>,
     quantum: u64,
     speed: u32,
     frozen: u32,
@@ -63,20 +63,20 @@ pub struct Share<K: Ord + Copy> {
     finished_at: Time,
 }
 
-impl<K: Ord + Copy> Share<K> {
+impl<K: Ord + Copy> RoundRobin<K> {
     /// Creates idle servers that run at normal speed.
     ///
     /// # Panics
     /// If there is no server or the quantum is zero.
-    pub fn new(servers: u32, quantum_ns: u64) -> Share<K> {
+    pub fn new(servers: u32, quantum_ns: u64) -> RoundRobin<K> {
         assert!(
             servers > 0 && quantum_ns > 0,
             "a scheduler needs at least one server and a non-zero quantum"
         );
-        Share {
+        RoundRobin {
             servers: (0..servers).map(|_| None).collect(),
             queues: BTreeMap::new(),
-            line: VecDeque::new(),
+            run_queue: VecDeque::new(),
             quantum: quantum_ns,
             speed: MILLION as u32,
             frozen: 0,
@@ -95,10 +95,10 @@ impl<K: Ord + Copy> Share<K> {
             self.finish(now, job);
             return;
         }
-        let left = u128::from(demand_ns) * u128::from(MILLION);
-        queue.jobs.push_back(Job { id: job, left });
+        let remaining = u128::from(demand_ns) * u128::from(MILLION);
+        queue.jobs.push_back(Job { id: job, remaining });
         if queue.jobs.len() == 1 && queue.frozen == 0 {
-            self.stand_in_line(now, key);
+            self.make_runnable(now, key);
         }
     }
 
@@ -138,8 +138,8 @@ impl<K: Ord + Copy> Share<K> {
             return;
         }
         for running in self.servers.iter_mut().flatten() {
-            running.slice_end = running.slice_end.saturating_add(now - running.since);
-            running.since = now;
+            running.slice_end = running.slice_end.saturating_add(now - running.charged_until);
+            running.charged_until = now;
         }
         self.reschedule_all();
     }
@@ -155,7 +155,7 @@ impl<K: Ord + Copy> Share<K> {
         }
         match queue.server {
             Some(server) => self.release(now, server),
-            None => self.line.retain(|k| *k != key),
+            None => self.run_queue.retain(|k| *k != key),
         }
     }
 
@@ -169,7 +169,7 @@ impl<K: Ord + Copy> Share<K> {
         assert!(queue.frozen > 0, "thaw without freeze");
         queue.frozen -= 1;
         if queue.frozen == 0 && !queue.jobs.is_empty() {
-            self.stand_in_line(now, key);
+            self.make_runnable(now, key);
         }
     }
 
@@ -193,7 +193,7 @@ impl<K: Ord + Copy> Share<K> {
     /// by key and then by queue position. Jobs that completed before `now` are not included.
     pub fn drop_keys(&mut self, now: Time, f: impl Fn(K) -> bool) -> Vec<u64> {
         self.run_to(now);
-        self.line.retain(|k| !f(*k));
+        self.run_queue.retain(|k| !f(*k));
         let mut dropped = Vec::new();
         let mut idle = Vec::new();
         self.queues.retain(|key, queue| {
@@ -229,11 +229,11 @@ impl<K: Ord + Copy> Share<K> {
             }
             Some(server) if i == 0 => {
                 if let Some(running) = self.servers[server].as_mut().filter(|_| self.frozen == 0) {
-                    running.since = now;
+                    running.charged_until = now;
                 }
                 self.reschedule(server);
             }
-            None if empty => self.line.retain(|k| *k != key),
+            None if empty => self.run_queue.retain(|k| *k != key),
             _ => {}
         }
         true
@@ -257,18 +257,18 @@ impl<K: Ord + Copy> Share<K> {
         self.servers.iter().flatten().count() as u32
     }
 
-    fn next_event(&self) -> Option<(Time, What, usize)> {
+    fn next_event(&self) -> Option<(Time, ServerEvent, usize)> {
         if self.frozen > 0 {
             return None;
         }
-        let contended = !self.line.is_empty();
-        let mut first: Option<(Time, What, usize)> = None;
+        let contended = !self.run_queue.is_empty();
+        let mut first: Option<(Time, ServerEvent, usize)> = None;
         for (server, running) in self.servers.iter().enumerate() {
             let Some(running) = running else { continue };
-            let event = if contended && running.slice_end < running.completes {
-                (running.slice_end, What::SliceEnds, server)
+            let event = if contended && running.slice_end < running.completes_at {
+                (running.slice_end, ServerEvent::SliceEnds, server)
             } else {
-                (running.completes, What::Completes, server)
+                (running.completes_at, ServerEvent::Completes, server)
             };
             if first.is_none_or(|f| event < f) {
                 first = Some(event);
@@ -278,13 +278,13 @@ impl<K: Ord + Copy> Share<K> {
     }
 
     fn run_to(&mut self, now: Time) {
-        while let Some((at, what, server)) = self.next_event() {
+        while let Some((at, event, server)) = self.next_event() {
             if at > now {
                 return;
             }
-            match what {
-                What::Completes => self.complete(at, server),
-                What::SliceEnds => self.preempt(at, server),
+            match event {
+                ServerEvent::Completes => self.complete(at, server),
+                ServerEvent::SliceEnds => self.preempt(at, server),
             }
         }
     }
@@ -298,7 +298,7 @@ impl<K: Ord + Copy> Share<K> {
         let running = self.servers[server].as_mut().expect("a completion has a server");
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.pop_front().expect("a running key has a job");
-        running.since = at;
+        running.charged_until = at;
         if queue.jobs.is_empty() {
             queue.server = None;
             self.servers[server] = None;
@@ -313,7 +313,7 @@ impl<K: Ord + Copy> Share<K> {
         let key = self.servers[server].as_ref().expect("a slice has a server").key;
         // Enqueue the key before releasing the server: with k keys on k servers, the same key may
         // run again.
-        self.line.push_back(key);
+        self.run_queue.push_back(key);
         self.release(at, server);
     }
 
@@ -327,15 +327,15 @@ impl<K: Ord + Copy> Share<K> {
         self.serve_next(at, server);
     }
 
-    fn stand_in_line(&mut self, now: Time, key: K) {
+    fn make_runnable(&mut self, now: Time, key: K) {
         if let Some(server) = self.servers.iter().position(Option::is_none) {
             self.serve(now, server, key);
             return;
         }
-        if self.line.is_empty() {
+        if self.run_queue.is_empty() {
             self.renew_slices(now);
         }
-        self.line.push_back(key);
+        self.run_queue.push_back(key);
     }
 
     /// Catches up on the slices that were renewed implicitly while no key was waiting.
@@ -343,7 +343,7 @@ impl<K: Ord + Copy> Share<K> {
         let quantum = self.quantum;
         let frozen = self.frozen > 0;
         for running in self.servers.iter_mut().flatten() {
-            let at = if frozen { running.since } else { now };
+            let at = if frozen { running.charged_until } else { now };
             if running.slice_end <= at {
                 let missed = (at - running.slice_end) / quantum + 1;
                 running.slice_end = running.slice_end.saturating_add(missed * quantum);
@@ -352,7 +352,7 @@ impl<K: Ord + Copy> Share<K> {
     }
 
     fn serve_next(&mut self, now: Time, server: usize) {
-        if let Some(key) = self.line.pop_front() {
+        if let Some(key) = self.run_queue.pop_front() {
             self.serve(now, server, key);
         }
     }
@@ -360,7 +360,8 @@ impl<K: Ord + Copy> Share<K> {
     fn serve(&mut self, now: Time, server: usize, key: K) {
         let slice_end = now.saturating_add(self.quantum);
         self.queues.get_mut(&key).expect("a runnable key has a queue").server = Some(server);
-        self.servers[server] = Some(Running { key, since: now, slice_end, completes: 0 });
+        self.servers[server] =
+            Some(Running { key, charged_until: now, slice_end, completes_at: 0 });
         self.reschedule(server);
     }
 
@@ -374,9 +375,9 @@ impl<K: Ord + Copy> Share<K> {
         let Some(running) = self.servers[server].as_mut() else { return };
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.front_mut().expect("a running key has a job");
-        let work = u128::from(now - running.since) * u128::from(self.speed);
-        job.left = job.left.saturating_sub(work);
-        running.since = now;
+        let work = u128::from(now - running.charged_until) * u128::from(self.speed);
+        job.remaining = job.remaining.saturating_sub(work);
+        running.charged_until = now;
     }
 
     fn reschedule_all(&mut self) {
@@ -388,8 +389,12 @@ impl<K: Ord + Copy> Share<K> {
     fn reschedule(&mut self, server: usize) {
         let Some(running) = self.servers[server].as_mut() else { return };
         let job = self.queues[&running.key].jobs.front().expect("a running key has a job");
-        let ns = job.left.div_ceil(u128::from(self.speed));
+        let ns = job.remaining.div_ceil(u128::from(self.speed));
         let ns = u64::try_from(ns).unwrap_or(u64::MAX);
-        running.completes = running.since.saturating_add(ns);
+        running.completes_at = running.charged_until.saturating_add(ns);
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::RoundRobin as Share;

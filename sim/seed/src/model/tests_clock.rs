@@ -15,16 +15,16 @@ proptest! {
     #[test]
     fn monotonic_clock_never_goes_backwards(
         origin in 0u64..1 << 60, drifts in drifts(),
-        looks in prop::collection::vec(0u64..5_000, 0..5),
+        offsets in prop::collection::vec(0u64..5_000, 0..5),
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
         let mut now = 0;
         let mut last = clock.mono(0);
         prop_assert_eq!(last, Mono(origin));
         for (dt, ppm) in drifts {
-            for look in &looks {
-                let shown = clock.mono(now + (*look).min(dt));
-                prop_assert!(shown >= clock.mono(now));
+            for offset in &offsets {
+                let reading = clock.mono(now + (*offset).min(dt));
+                prop_assert!(reading >= clock.mono(now));
             }
             now += dt;
             let before = clock.mono(now);
@@ -56,22 +56,22 @@ proptest! {
     #[test]
     fn stopped_clock_resumes_from_the_value_it_stopped_at(
         origin in 0u64..1 << 60, ppm in -900_000i64..900_000, before in 0u64..1 << 40,
-        stands in 0u64..1 << 40, after in 0u64..1 << 40, ahead in 1u64..1 << 40,
+        stopped_ns in 0u64..1 << 40, after in 0u64..1 << 40, ahead in 1u64..1 << 40,
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
         clock.set_drift(0, ppm);
-        let never = clock.clone();
+        let reference = clock.clone();
         clock.stop(before);
-        let stood = clock.mono(before);
+        let at_stop = clock.mono(before);
         let wall = clock.wall(before);
-        prop_assert_eq!(stood, never.mono(before));
-        prop_assert_eq!((clock.mono(before + stands), clock.wall(before + stands)), (stood, wall));
-        prop_assert_eq!(clock.true_time(Mono(stood.0 + ahead)), u64::MAX);
-        prop_assert!(clock.true_time(stood) <= before);
-        clock.go_on(before + stands);
-        prop_assert_eq!(clock.mono(before + stands + after), never.mono(before + after));
-        let at = clock.true_time(Mono(stood.0 + ahead));
-        prop_assert!(at >= before + stands && clock.mono(at).0 >= stood.0 + ahead);
+        prop_assert_eq!(at_stop, reference.mono(before));
+        prop_assert_eq!((clock.mono(before + stopped_ns), clock.wall(before + stopped_ns)), (at_stop, wall));
+        prop_assert_eq!(clock.true_time(Mono(at_stop.0 + ahead)), u64::MAX);
+        prop_assert!(clock.true_time(at_stop) <= before);
+        clock.go_on(before + stopped_ns);
+        prop_assert_eq!(clock.mono(before + stopped_ns + after), reference.mono(before + after));
+        let at = clock.true_time(Mono(at_stop.0 + ahead));
+        prop_assert!(at >= before + stopped_ns && clock.mono(at).0 >= at_stop.0 + ahead);
     }
 
     #[test]
@@ -81,13 +81,13 @@ proptest! {
     ) {
         let mut clock = HostClock::new(5, 1 << 50, 0);
         clock.set_drift(0, ppm);
-        let never = clock.clone();
+        let reference = clock.clone();
         clock.fall_asleep(before);
         clock.fall_asleep(before + sleeps / 2);
         clock.wake(before + sleeps);
         let now = before + sleeps + after;
-        prop_assert_eq!((clock.mono(now), clock.wall(now)), (never.mono(now), never.wall(now)));
-        let slept = never.mono(before + sleeps).0 - never.mono(before).0;
+        prop_assert_eq!((clock.mono(now), clock.wall(now)), (reference.mono(now), reference.wall(now)));
+        let slept = reference.mono(before + sleeps).0 - reference.mono(before).0;
         prop_assert_eq!((clock.slept(now), clock.slept(now + 99)), (slept, slept));
     }
 

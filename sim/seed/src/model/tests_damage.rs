@@ -6,10 +6,10 @@ use host::OpenMode;
 use host::unit::Size;
 use proptest::prelude::*;
 
-use super::files::{Files, Sector, Toll};
-use super::latent::{Cause, Counts, Shows};
+use super::files::{DamageReport, Files, Sector};
+use super::latent::{Cause, DamageKind, DamageVisibility};
 
-fn cause(shows: Shows, counts: Counts) -> Cause {
+fn cause(shows: DamageVisibility, counts: DamageKind) -> Cause {
     Cause { line: 3, shows, counts }
 }
 
@@ -23,7 +23,7 @@ fn disk(bytes: &[u8]) -> (Files, u64) {
     (files, file)
 }
 
-fn all(files: &Files, file: u64) -> Vec<u8> {
+fn read_all(files: &Files, file: u64) -> Vec<u8> {
     files.read_at(file, 0, u64::MAX).to_bytes().to_vec()
 }
 
@@ -33,15 +33,15 @@ proptest! {
         at in 0u64..4_000, len in 1u64..600, seed in any::<u64>(), when in 0usize..3,
     ) {
         let (mut files, file) = disk(&[7; 5_000]);
-        let shows = [Shows::Now, Shows::Restart, Shows::PowerLoss][when];
-        files.rot(file, (at, len), seed, cause(shows, Counts::Damaged));
-        for (step, moment) in [Shows::Now, Shows::Restart, Shows::PowerLoss].into_iter().enumerate() {
+        let shows = [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss][when];
+        files.rot(file, (at, len), seed, cause(shows, DamageKind::Damaged));
+        for (step, moment) in [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss].into_iter().enumerate() {
             match moment {
-                Shows::Now => {}
-                Shows::Restart => files.crash(),
-                Shows::PowerLoss => drop(files.power_loss(&mut |_, _| 0, None)),
+                DamageVisibility::Now => {}
+                DamageVisibility::Restart => files.crash(),
+                DamageVisibility::PowerLoss => drop(files.power_loss(&mut |_, _| 0, None)),
             }
-            let bytes = all(&files, file);
+            let bytes = read_all(&files, file);
             let wrong: Vec<u64> = (0..5_000).filter(|i| bytes[*i as usize] != 7).collect();
             prop_assert_eq!(wrong.is_empty(), step < when, "{:?} at {:?}", shows, moment);
             prop_assert!(wrong.iter().all(|i| *i >= at && *i < at + len));
@@ -58,23 +58,23 @@ proptest! {
         unreadable in any::<bool>(),
     ) {
         let (mut files, file) = disk(&[7; 5_000]);
-        let how = cause(Shows::Restart, Counts::Damaged);
+        let damage = cause(DamageVisibility::Restart, DamageKind::Damaged);
         if unreadable {
-            files.spoil(file, (at, len), how);
+            files.spoil(file, (at, len), damage);
         } else {
-            files.rot(file, (at, len), 5, how);
+            files.rot(file, (at, len), 5, damage);
         }
         files.write_at(file, &[(from, vec![7; count as usize].into())]).unwrap();
         files.crash();
-        let bytes = all(&files, file);
+        let bytes = read_all(&files, file);
         for i in 0..5_000u64 {
-            let left = i >= at && i < at + len && !(i >= from && i < from + count);
+            let still_damaged = i >= at && i < at + len && !(i >= from && i < from + count);
             let bad = files.unreadable(file, i, 1).is_some();
-            prop_assert!(left || (bytes[i as usize] == 7 && !bad), "{}", i);
-            prop_assert!(!left || !unreadable || bad, "{}", i);
+            prop_assert!(still_damaged || (bytes[i as usize] == 7 && !bad), "{}", i);
+            prop_assert!(!still_damaged || !unreadable || bad, "{}", i);
         }
-        let all_mended = from <= at && from + count >= at + len;
-        prop_assert_eq!(files.take_toll().damaged, !all_mended);
+        let fully_repaired = from <= at && from + count >= at + len;
+        prop_assert_eq!(files.take_toll().damaged, !fully_repaired);
         files.write_at(file, &[(0, vec![7; 5_000].into())]).unwrap();
         prop_assert!(files.unreadable(file, 0, u64::MAX).is_none());
     }
@@ -91,16 +91,16 @@ proptest! {
             let end = (at + len) as usize;
             naive.resize(naive.len().max(end), 0);
             if n == lost {
-                files.lose_last(file, 1, cause(Shows::PowerLoss, Counts::Forgot));
+                files.lose_last(file, 1, cause(DamageVisibility::PowerLoss, DamageKind::Forgot));
             } else {
                 naive[*at as usize..end].fill(byte);
             }
         }
         files.sync_end(files.sync_begin(file));
-        let shown = all(&files, file);
-        prop_assert_eq!(files.durable_len("f"), shown.len() as u64);
+        let cached = read_all(&files, file);
+        prop_assert_eq!(files.durable_len("f"), cached.len() as u64);
         files.power_loss(&mut |_, _| 0, None);
-        prop_assert_eq!(all(&files, file), naive);
+        prop_assert_eq!(read_all(&files, file), naive);
     }
 
     #[test]
@@ -118,7 +118,7 @@ proptest! {
             _ => Sector::Garbage(number),
         };
         files.power_loss(&mut |_, n| kept % (n + 1), Some((512, &mut |_, number| fate(number))));
-        let bytes = all(&files, file);
+        let bytes = read_all(&files, file);
         prop_assert!(bytes.len() as u64 >= synced);
         prop_assert!(bytes[..synced as usize].iter().all(|b| *b == 1), "durable bytes are not torn");
         for (i, byte) in bytes.iter().enumerate().skip(synced as usize) {
@@ -129,49 +129,51 @@ proptest! {
             }
         }
         prop_assert_eq!(files.durable_len("f"), bytes.len() as u64);
-        prop_assert_eq!(files.used(), bytes.len() as u64 - missing(&bytes, synced, &fate));
+        prop_assert_eq!(files.used(), bytes.len() as u64 - missing_bytes(&bytes, synced, &fate));
     }
 }
 
 /// Counts the bytes in missing sectors. They are holes and use no disk space.
-fn missing(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> Sector) -> u64 {
-    let is = |i: &u64| fate(i / 512) == Sector::Missing;
-    (from..bytes.len() as u64).filter(is).count() as u64
+fn missing_bytes(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> Sector) -> u64 {
+    let is_missing = |i: &u64| fate(i / 512) == Sector::Missing;
+    (from..bytes.len() as u64).filter(is_missing).count() as u64
 }
 
 #[test]
 fn lying_fsync_loses_data_on_power_loss_unless_flushed_first() {
-    for (comes_true, honest, left) in [(10, false, 1_500), (30, false, 1_000), (30, true, 1_600)] {
+    for (flushed_at, real_fsync, final_len) in
+        [(10, false, 1_500), (30, false, 1_000), (30, true, 1_600)]
+    {
         let (mut files, file) = disk(&[1; 1_000]);
         files.append(file, vec![2; 500].into()).unwrap();
-        files.sync_lies(files.sync_begin(file), comes_true);
+        files.sync_lies(files.sync_begin(file), flushed_at);
         assert_eq!(files.durable_len("f"), 1_500);
         files.append(file, vec![3; 100].into()).unwrap();
         assert_eq!(files.durable_len("f"), 1_500, "later writes are not covered by the fsync");
-        if honest {
+        if real_fsync {
             files.sync_end(files.sync_begin(file));
         }
         files.settle(20);
-        assert_eq!(files.power_loss(&mut |_, _| 0, None).is_empty(), honest);
-        assert_eq!(files.len(file), left);
-        assert_eq!(files.take_toll().forgot, left == 1_000);
+        assert_eq!(files.power_loss(&mut |_, _| 0, None).is_empty(), real_fsync);
+        assert_eq!(files.len(file), final_len);
+        assert_eq!(files.take_toll().forgot, final_len == 1_000);
     }
 }
 
 #[test]
 fn lying_directory_fsync_loses_rename() {
-    for truth in [false, true] {
+    for flushed in [false, true] {
         let (mut files, _) = disk(&[1; 10]);
         files.rename("f", "g").unwrap();
         let mark = files.sync_dir_begin();
         files.sync_lies(mark, u64::MAX);
         assert_eq!((files.durable_len("g"), files.believed_names()), (10, 1));
-        if truth {
+        if flushed {
             files.settle_dir();
         }
         files.power_loss(&mut |_, _| 0, None);
-        assert_eq!(files.find("g").is_some(), truth);
-        assert_eq!(files.take_toll().forgot, !truth);
+        assert_eq!(files.find("g").is_some(), flushed);
+        assert_eq!(files.take_toll().forgot, !flushed);
     }
 }
 
@@ -179,7 +181,7 @@ fn lying_directory_fsync_loses_rename() {
 fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     let (mut files, file) = disk(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
-    files.sync_failed(files.sync_begin(file), cause(Shows::PowerLoss, Counts::Told));
+    files.sync_failed(files.sync_begin(file), cause(DamageVisibility::PowerLoss, DamageKind::Told));
     files.append(file, vec![3; 100].into()).unwrap();
     files.sync_end(files.sync_begin(file));
     assert_eq!(
@@ -188,7 +190,7 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
         "a later successful fsync does not cover the failed bytes"
     );
     assert!(
-        all(&files, file)[1_000..1_500].iter().all(|b| *b == 2),
+        read_all(&files, file)[1_000..1_500].iter().all(|b| *b == 2),
         "the page cache still has the data"
     );
     // Writing the bytes again and calling fsync makes them durable.
@@ -197,10 +199,14 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     rewritten.sync_end(rewritten.sync_begin(file));
     assert_eq!(rewritten.durable_len("f"), 1_600);
     files.power_loss(&mut |_, _| 0, None);
-    let bytes = all(&files, file);
+    let bytes = read_all(&files, file);
     assert!(bytes[1_000..1_500].iter().all(|b| *b == 0) && bytes[1_500..].iter().all(|b| *b == 3));
     let toll = files.take_toll();
-    assert_eq!(toll, Toll::default(), "a reported fsync error does not count as silent data loss");
+    assert_eq!(
+        toll,
+        DamageReport::default(),
+        "a reported fsync error does not count as silent data loss"
+    );
 }
 
 #[test]
@@ -209,8 +215,8 @@ fn failed_fsync_may_revert_file_contents() {
     files.write_at(file, &[(500, vec![2; 1_000].into())]).unwrap();
     let mark = files.sync_begin(file);
     files.write_at(file, &[(900, vec![3; 10].into())]).unwrap();
-    files.sync_failed(mark, cause(Shows::Now, Counts::Told));
-    let bytes = all(&files, file);
+    files.sync_failed(mark, cause(DamageVisibility::Now, DamageKind::Told));
+    let bytes = read_all(&files, file);
     assert_eq!(
         (bytes.len(), bytes[899], bytes[900], bytes[910], bytes[1_400]),
         (1_500, 1, 3, 1, 0)
@@ -252,22 +258,22 @@ proptest! {
     #[test]
     fn corruption_is_visible_until_its_repair_is_durable(
         at in 0u64..3_000, len in 1u64..900, from in 0u64..3_000, count in 1u64..900,
-        cut in any::<bool>(), synced in any::<bool>(),
+        truncate in any::<bool>(), synced in any::<bool>(),
     ) {
         let (mut files, file) = disk(&[7; 5_000]);
         prop_assert!(!files.meets_harm(file, 0, u64::MAX), "the file is not corrupted yet");
-        files.rot(file, (at, len), 5, cause(Shows::Now, Counts::Damaged));
-        let to = if cut {
+        files.rot(file, (at, len), 5, cause(DamageVisibility::Now, DamageKind::Damaged));
+        let to = if truncate {
             files.truncate(file, from).unwrap();
             u64::MAX
         } else {
             files.write_at(file, &[(from, vec![7; count as usize].into())]).unwrap();
             from + count
         };
-        let check = |files: &Files, mended: bool| {
+        let check = |files: &Files, repaired: bool| {
             for i in (0..5_000).step_by(7).chain([at, at + len - 1, from, from.saturating_sub(1)]) {
-                let harmed = i >= at && i < at + len && !(mended && i >= from && i < to);
-                prop_assert_eq!(files.meets_harm(file, i, 1), harmed, "{}", i);
+                let corrupted = i >= at && i < at + len && !(repaired && i >= from && i < to);
+                prop_assert_eq!(files.meets_harm(file, i, 1), corrupted, "{}", i);
             }
             Ok(())
         };
@@ -282,10 +288,10 @@ proptest! {
 
 #[test]
 fn bytes_lost_by_a_reported_error_do_not_count_as_corruption() {
-    for (counts, harm) in [(Counts::Told, false), (Counts::Forgot, true)] {
+    for (counts, is_corrupt) in [(DamageKind::Told, false), (DamageKind::Forgot, true)] {
         let (mut files, file) = disk(&[7; 5_000]);
-        files.rot(file, (100, 10), 5, cause(Shows::Now, counts));
-        assert_eq!(files.meets_harm(file, 0, 5_000), harm);
+        files.rot(file, (100, 10), 5, cause(DamageVisibility::Now, counts));
+        assert_eq!(files.meets_harm(file, 0, 5_000), is_corrupt);
         assert!(!files.meets_harm(file, 110, 90) && !files.meets_harm(file, 0, 100));
     }
 }

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use host::unit::{Quantiles, Rate, Size};
 use proptest::prelude::*;
 
-use super::disk::{Cache, DiskLaw};
+use super::disk::{Cache, DiskParams};
 
-fn law() -> DiskLaw {
-    DiskLaw {
+fn disk_params() -> DiskParams {
+    DiskParams {
         write_bandwidth: Rate(1_000_000_000),
         read_bandwidth: Rate(2_000_000_000),
         op_ns: 10_000,
@@ -24,42 +24,42 @@ fn law() -> DiskLaw {
 
 #[derive(Clone, Debug)]
 enum Op {
-    Wrote(u64, u64),
-    Take(u64),
-    Landed(u64, u64),
-    Forget(u64),
+    Write(u64, u64),
+    StartWriteback(u64),
+    FinishWriteback(u64, u64),
+    RemoveFile(u64),
 }
 
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        4 => (0u64..4, 0u64..300).prop_map(|(f, b)| Op::Wrote(f, b)),
-        2 => (0u64..4).prop_map(Op::Take),
-        2 => (0u64..4, 0u64..900).prop_map(|(f, b)| Op::Landed(f, b)),
-        1 => (0u64..4).prop_map(Op::Forget),
+        4 => (0u64..4, 0u64..300).prop_map(|(f, b)| Op::Write(f, b)),
+        2 => (0u64..4).prop_map(Op::StartWriteback),
+        2 => (0u64..4, 0u64..900).prop_map(|(f, b)| Op::FinishWriteback(f, b)),
+        1 => (0u64..4).prop_map(Op::RemoveFile),
     ]
 }
 
 /// The expected cache state per file: (dirty bytes, in-flight bytes, time when it became dirty).
-type Naive = BTreeMap<u64, (u64, u64, u64)>;
+type NaiveCache = BTreeMap<u64, (u64, u64, u64)>;
 
-fn apply(naive: &mut Naive, now: u64, op: &Op) {
+fn apply(naive: &mut NaiveCache, now: u64, op: &Op) {
     match op {
-        Op::Wrote(f, b) => {
+        Op::Write(f, b) => {
             let n = naive.entry(*f).or_default();
             if n.0 == 0 {
                 n.2 = now;
             }
             n.0 += b;
         }
-        Op::Take(f) => {
+        Op::StartWriteback(f) => {
             let n = naive.entry(*f).or_default();
             n.1 += std::mem::take(&mut n.0);
         }
-        Op::Landed(f, b) => {
+        Op::FinishWriteback(f, b) => {
             let n = naive.entry(*f).or_default();
             n.1 -= n.1.min(*b);
         }
-        Op::Forget(f) => {
+        Op::RemoveFile(f) => {
             naive.remove(f);
         }
     }
@@ -68,20 +68,20 @@ fn apply(naive: &mut Naive, now: u64, op: &Op) {
 proptest! {
     #[test]
     fn cache_accounting_matches_naive_model(ops in prop::collection::vec((0u64..20, op()), 0..80)) {
-        let mut cache = Cache::new(&law());
-        let mut naive = Naive::new();
+        let mut cache = Cache::new(&disk_params());
+        let mut naive = NaiveCache::new();
         let mut now = 0;
         for (dt, op) in ops {
             now += dt;
             apply(&mut naive, now, &op);
             match op {
-                Op::Wrote(f, b) => cache.wrote(now, f, b),
-                Op::Take(f) => {
+                Op::Write(f, b) => cache.wrote(now, f, b),
+                Op::StartWriteback(f) => {
                     let before = cache.dirty(f);
                     prop_assert_eq!(cache.take(f), before);
                 }
-                Op::Landed(f, b) => cache.landed(f, b),
-                Op::Forget(f) => cache.forget(f),
+                Op::FinishWriteback(f, b) => cache.landed(f, b),
+                Op::RemoveFile(f) => cache.forget(f),
             }
             for f in 0..4 {
                 let n = naive.get(&f).copied().unwrap_or_default();
@@ -110,7 +110,7 @@ proptest! {
 
     #[test]
     fn costs_grow_with_size_and_respect_device_bandwidth(a in 0u64..1 << 40, b in 0u64..1 << 40) {
-        let (law, a, b) = (law(), a.min(b), a.max(b));
+        let (law, a, b) = (disk_params(), a.min(b), a.max(b));
         prop_assert!(law.write_cost(a) <= law.write_cost(b));
         prop_assert!(law.device_write_demand(a) <= law.device_write_demand(b));
         prop_assert!(law.read_cost(a, true) <= law.read_cost(a, false));

@@ -53,7 +53,7 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
 }
 
 /// The contents of a file. `None` is a byte in a hole.
-type Bytewise = Vec<Option<u8>>;
+type Contents = Vec<Option<u8>>;
 
 #[derive(Clone, Debug)]
 enum Change {
@@ -62,7 +62,7 @@ enum Change {
 }
 
 impl Change {
-    fn weight(&self) -> u64 {
+    fn dirty_bytes(&self) -> u64 {
         match self {
             Change::Write(_, data) => data.len() as u64,
             Change::Resize(_) => 1,
@@ -70,11 +70,11 @@ impl Change {
     }
 
     /// Applies the change. A write is limited to its first `limit` bytes.
-    fn apply(&self, to: &mut Bytewise, most: u64) {
+    fn apply(&self, to: &mut Contents, limit: u64) {
         match self {
             Change::Resize(len) => to.resize(*len as usize, None),
             Change::Write(at, data) => {
-                let data = &data[..(data.len() as u64).min(most) as usize];
+                let data = &data[..(data.len() as u64).min(limit) as usize];
                 let end = *at as usize + data.len();
                 if !data.is_empty() {
                     to.resize(to.len().max(end), None);
@@ -88,28 +88,28 @@ impl Change {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Naive {
-    base: Bytewise,
+struct NaiveFile {
+    base: Contents,
     changes: Vec<Change>,
     /// The total number of changes that have become durable.
-    settled: usize,
+    durable_changes: usize,
 }
 
-impl Naive {
+impl NaiveFile {
     fn dirty(&self) -> u64 {
-        self.changes.iter().map(Change::weight).sum()
+        self.changes.iter().map(Change::dirty_bytes).sum()
     }
 
-    fn now(&self) -> Bytewise {
-        self.kept(self.dirty())
+    fn contents(&self) -> Contents {
+        self.surviving_contents(self.dirty())
     }
 
     /// Returns the contents if the first `kept` bytes of the unsynced changes survive.
-    fn kept(&self, mut kept: u64) -> Bytewise {
+    fn surviving_contents(&self, mut kept: u64) -> Contents {
         let mut out = self.base.clone();
         for change in &self.changes {
-            if kept >= change.weight() {
-                kept -= change.weight();
+            if kept >= change.dirty_bytes() {
+                kept -= change.dirty_bytes();
                 change.apply(&mut out, u64::MAX);
                 continue;
             }
@@ -121,35 +121,35 @@ impl Naive {
         out
     }
 
-    fn settle(&mut self, upto: usize) {
-        while self.settled < upto {
+    fn make_durable(&mut self, upto: usize) {
+        while self.durable_changes < upto {
             self.changes.remove(0).apply(&mut self.base, u64::MAX);
-            self.settled += 1;
+            self.durable_changes += 1;
         }
     }
 }
 
 /// The file system under test and its naive model.
 #[derive(Default)]
-pub(super) struct World {
+pub(super) struct Harness {
     pub files: Files,
     names: BTreeMap<String, FileNo>,
     /// The directory's state before each operation that is not fsynced yet.
     history: Vec<BTreeMap<String, FileNo>>,
-    settled_names: usize,
-    naive: BTreeMap<FileNo, Naive>,
+    durable_dir_ops: usize,
+    naive: BTreeMap<FileNo, NaiveFile>,
     open: Vec<FileNo>,
     marks: Vec<(SyncMark, Option<FileNo>, usize)>,
     next_byte: u8,
 }
 
-fn zeroed(bytes: &Bytewise) -> Vec<u8> {
+fn zeroed(bytes: &Contents) -> Vec<u8> {
     bytes.iter().map(|b| b.unwrap_or(0)).collect()
 }
 
-impl World {
-    pub fn play(ops: &[Op]) -> World {
-        let mut world = World { files: Files::new(Size(CAPACITY)), ..World::default() };
+impl Harness {
+    pub fn from_ops(ops: &[Op]) -> Harness {
+        let mut world = Harness { files: Files::new(Size(CAPACITY)), ..Harness::default() };
         for op in ops {
             world.apply(op);
             world.compare();
@@ -163,7 +163,7 @@ impl World {
             Op::Open(name, mode) => self.open(NAMES[*name], *mode),
             Op::Append(h, len) => {
                 if let Some(file) = handle(*h) {
-                    let at = self.naive[&file].now().len() as u64;
+                    let at = self.naive[&file].contents().len() as u64;
                     self.write(file, &[(at, *len)], true);
                 }
             }
@@ -195,12 +195,12 @@ impl World {
             Op::SyncBegin(h) => {
                 if let Some(file) = handle(*h) {
                     let naive = &self.naive[&file];
-                    let upto = naive.settled + naive.changes.len();
+                    let upto = naive.durable_changes + naive.changes.len();
                     self.marks.push((self.files.sync_begin(file), Some(file), upto));
                 }
             }
             Op::SyncDirBegin => {
-                let upto = self.settled_names + self.history.len();
+                let upto = self.durable_dir_ops + self.history.len();
                 self.marks.push((self.files.sync_dir_begin(), None, upto));
             }
             Op::SyncEnd(mark) => self.sync_end(*mark),
@@ -237,7 +237,7 @@ impl World {
                 self.history.push(self.names.clone());
                 self.names.insert(name.into(), file);
                 assert!(
-                    self.naive.insert(file, Naive::default()).is_none(),
+                    self.naive.insert(file, NaiveFile::default()).is_none(),
                     "a file number was reused"
                 );
             }
@@ -246,7 +246,7 @@ impl World {
 
     fn resize(&mut self, file: FileNo, len: u64) {
         let naive = self.naive.get_mut(&file).unwrap();
-        if naive.now().len() as u64 != len {
+        if naive.contents().len() as u64 != len {
             naive.changes.push(Change::Resize(len));
         }
     }
@@ -299,11 +299,11 @@ impl World {
         let (mark, file, upto) = self.marks.remove(mark % self.marks.len());
         self.files.sync_end(mark);
         match file {
-            Some(file) => self.naive.get_mut(&file).unwrap().settle(upto),
+            Some(file) => self.naive.get_mut(&file).unwrap().make_durable(upto),
             None => {
-                let count = upto.saturating_sub(self.settled_names);
+                let count = upto.saturating_sub(self.durable_dir_ops);
                 self.history.drain(..count);
-                self.settled_names += count;
+                self.durable_dir_ops += count;
             }
         }
     }
@@ -311,12 +311,12 @@ impl World {
     pub fn sync_all(&mut self) {
         for (name, file) in self.names.clone() {
             let naive = self.naive.get_mut(&file).unwrap();
-            naive.settle(naive.settled + naive.changes.len());
+            naive.make_durable(naive.durable_changes + naive.changes.len());
             self.files.sync_end(self.files.sync_begin(file));
             assert_eq!(self.files.find(&name), Some(file));
         }
         self.files.sync_dir();
-        self.settled_names += self.history.len();
+        self.durable_dir_ops += self.history.len();
         self.history.clear();
         self.compare();
     }
@@ -331,29 +331,29 @@ impl World {
                 (name.clone(), self.files.read_at(*file, 0, len).to_bytes().to_vec())
             })
             .collect();
-        let mut drawn = BTreeMap::new();
+        let mut sampled = BTreeMap::new();
         let mut rng = Draws::new(seed).stream("power_loss", 0, 0);
         let survivors = self.files.power_loss(
             &mut |what, n| {
                 let kept = rng.between(0, n);
-                assert!(drawn.insert(what.to_string(), kept).is_none());
+                assert!(sampled.insert(what.to_string(), kept).is_none());
                 kept
             },
             None,
         );
-        let kept_ops = drawn.get("").map_or(0, |kept| *kept as usize);
+        let kept_ops = sampled.get("").map_or(0, |kept| *kept as usize);
         if let Some(before) = self.history.get(kept_ops) {
             self.names = before.clone();
         }
-        self.settled_names += self.history.len();
+        self.durable_dir_ops += self.history.len();
         self.history.clear();
         self.open.clear();
         for (name, file) in &self.names {
             let naive = self.naive.get_mut(file).unwrap();
             if naive.dirty() > 0 {
-                naive.base = naive.kept(drawn[name]);
+                naive.base = naive.surviving_contents(sampled[name]);
             }
-            naive.settled += naive.changes.len();
+            naive.durable_changes += naive.changes.len();
             naive.changes.clear();
         }
         self.marks.retain(|(_, file, _)| file.is_none_or(|f| self.names.values().any(|n| *n == f)));
@@ -377,7 +377,7 @@ impl World {
         let mut used = 0;
         for file in live {
             let naive = &self.naive[&file];
-            let now = naive.now();
+            let now = naive.contents();
             used += now.iter().flatten().count() as u64;
             assert_eq!(self.files.len(file), now.len() as u64);
             assert_eq!(self.files.dirty(file), naive.dirty());
@@ -402,6 +402,6 @@ impl World {
 proptest! {
     #[test]
     fn file_system_matches_naive_model(ops in prop::collection::vec(op(), 0..60)) {
-        World::play(&ops);
+        Harness::from_ops(&ops);
     }
 }

@@ -4,12 +4,12 @@
 use host::unit::{Quantiles, Rate, Ratio, parse_quantiles};
 use proptest::prelude::*;
 
-use super::link::{Fate, Link, LinkLaw};
+use super::link::{Fate, Link, LinkParams};
 
-const LEAST_LATENCY: u64 = 60_000;
+const MIN_LATENCY: u64 = 60_000;
 
-fn law(bandwidth: u64, loss: u32) -> LinkLaw {
-    LinkLaw {
+fn link_params(bandwidth: u64, loss: u32) -> LinkParams {
+    LinkParams {
         latency: parse_quantiles("p0 60us, p50 90us, p99 400us, p100 2ms").unwrap(),
         bandwidth: Rate(bandwidth),
         loss: Ratio(loss),
@@ -18,38 +18,38 @@ fn law(bandwidth: u64, loss: u32) -> LinkLaw {
     }
 }
 
-fn frames() -> impl Strategy<Value = Vec<(u64, u64, u64, u64)>> {
+fn message_strategy() -> impl Strategy<Value = Vec<(u64, u64, u64, u64)>> {
     prop::collection::vec((0u64..500_000, 0u64..2_000_000, any::<u64>(), any::<u64>()), 1..50)
 }
 
 proptest! {
     #[test]
     fn stream_preserves_order(
-        bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, frames in frames(),
+        bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, messages in message_strategy(),
     ) {
-        let mut link = Link::new(law(bandwidth, loss));
+        let mut link = Link::new(link_params(bandwidth, loss));
         let mut now = 0;
         let mut last = 0;
-        for (dt, bytes, latency, lost) in frames {
+        for (dt, bytes, latency, lost) in messages {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);
             let Fate::Arrives(alone) = fate else { continue };
             let at = Link::in_order(alone, 0, last);
             prop_assert!(at >= last);
-            prop_assert!(at >= now + LEAST_LATENCY);
+            prop_assert!(at >= now + MIN_LATENCY);
             last = at;
         }
     }
 
     #[test]
     fn constant_extra_delay_does_not_accumulate_on_a_stream(
-        late in 0u64..1 << 30, loss in 0u32..500_000, frames in frames(),
+        late in 0u64..1 << 30, loss in 0u32..500_000, messages in message_strategy(),
     ) {
-        let mut link = Link::new(law(0, loss));
+        let mut link = Link::new(link_params(0, loss));
         let mut now = 0;
         let mut last = 0;
         let mut alone = 0;
-        for (dt, bytes, latency, lost) in frames {
+        for (dt, bytes, latency, lost) in messages {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);
             let Fate::Arrives(at) = fate else { continue };
@@ -60,15 +60,15 @@ proptest! {
     }
 
     #[test]
-    fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, frames in frames()) {
-        let mut law = law(bandwidth, 0);
+    fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, messages in message_strategy()) {
+        let mut law = link_params(bandwidth, 0);
         law.latency = Quantiles::default();
         let mut link = Link::new(law);
         let mut now = 0;
         // (arrival time, cumulative bytes). With zero latency, a message arrives as soon as it has
         // been transmitted.
         let mut sent: Vec<(u64, u64)> = Vec::new();
-        for (dt, bytes, latency, lost) in frames {
+        for (dt, bytes, latency, lost) in messages {
             now += dt;
             let Fate::Arrives(at) = link.transmit_datagram(now, bytes, latency, lost) else {
                 panic!("a datagram was lost although the loss rate is zero");
@@ -86,7 +86,7 @@ proptest! {
 
     #[test]
     fn unlimited_link_adds_only_latency(bytes in any::<u64>(), draw in any::<u64>()) {
-        let mut link = Link::new(law(0, 0));
+        let mut link = Link::new(link_params(0, 0));
         link.extra_latency_ns = 5;
         let expected = 1_000 + link.law.latency.at(draw) + 5;
         prop_assert_eq!(link.transmit(1_000, bytes, draw, 0), Fate::Arrives(expected));
@@ -95,11 +95,11 @@ proptest! {
     }
 
     #[test]
-    fn partition_holds_stream_messages_and_drops_datagrams(cuts in 1u32..5, frames in frames()) {
-        let mut link = Link::new(law(1 << 20, 0));
+    fn partition_holds_stream_messages_and_drops_datagrams(cuts in 1u32..5, messages in message_strategy()) {
+        let mut link = Link::new(link_params(1 << 20, 0));
         (0..cuts).for_each(|_| link.cut());
         for _ in 0..cuts {
-            for (now, bytes, latency, lost) in &frames {
+            for (now, bytes, latency, lost) in &messages {
                 let stream = link.transmit(*now, *bytes, *latency, *lost);
                 let datagram = link.transmit_datagram(*now, *bytes, *latency, *lost);
                 prop_assert_eq!((stream, datagram), (Fate::Held, Fate::Lost));
@@ -113,7 +113,7 @@ proptest! {
 
     #[test]
     fn higher_loss_rate_never_reduces_delay(a in 0u32..1_000_000, b in 0u32..1_000_000, draw in any::<u64>()) {
-        let arrival = |loss| match Link::new(law(0, loss)).transmit(0, 1, 0, draw) {
+        let arrival = |loss| match Link::new(link_params(0, loss)).transmit(0, 1, 0, draw) {
             Fate::Arrives(at) => at,
             _ => u64::MAX,
         };
@@ -123,14 +123,14 @@ proptest! {
 
 #[test]
 fn consecutive_losses_follow_the_loss_rate() {
-    let law = law(0, 250_000);
+    let law = link_params(0, 250_000);
     let mut counts = [0u32; 4];
-    let draws = 1u64 << 16;
-    for i in 0..draws {
+    let samples = 1u64 << 16;
+    for i in 0..samples {
         let Fate::Arrives(at) = Link::new(law.clone()).transmit(0, 1, 0, i << 48) else {
             continue;
         };
-        let delay = (at - LEAST_LATENCY) / 200_000_000;
+        let delay = (at - MIN_LATENCY) / 200_000_000;
         // 0, 1, 1 + 2, 1 + 2 + 4 timeouts.
         if let Some(n) = [0, 1, 3, 7].iter().position(|d| *d == delay) {
             counts[n] += 1;
@@ -142,7 +142,7 @@ fn consecutive_losses_follow_the_loss_rate() {
 
 #[test]
 fn total_loss_behaves_like_a_partition() {
-    let mut link = Link::new(law(0, 0));
+    let mut link = Link::new(link_params(0, 0));
     link.lossy = vec![(Ratio(1_000_000), u64::MAX)];
     assert_eq!(link.transmit(0, 1, 0, u64::MAX), Fate::Held);
     assert_eq!(link.transmit_datagram(0, 1, 0, u64::MAX), Fate::Lost);
@@ -150,18 +150,18 @@ fn total_loss_behaves_like_a_partition() {
 
 #[test]
 fn retransmission_after_the_fault_ends_is_not_lost() {
-    let mut link = Link::new(law(0, 0));
+    let mut link = Link::new(link_params(0, 0));
     // Attempts come 0, 200, 600 and 1,400 ms after the first.
-    for (until, gets_through) in [(0, 0), (1, 200), (201, 600), (600, 600), (601, 1_400)] {
+    for (until, delivered_ms) in [(0, 0), (1, 200), (201, 600), (600, 600), (601, 1_400)] {
         link.lossy = vec![(Ratio(0), u64::MAX), (Ratio(1_000_000), until * 1_000_000)];
-        let arrives = Fate::Arrives(gets_through * 1_000_000 + LEAST_LATENCY);
+        let arrives = Fate::Arrives(delivered_ms * 1_000_000 + MIN_LATENCY);
         assert_eq!(link.transmit(0, 1, 0, 0), arrives, "{until}");
     }
 }
 
 #[test]
 fn retransmission_timeout_doubles_up_to_the_maximum() {
-    let law = law(0, 0);
+    let law = link_params(0, 0);
     let delays: Vec<u64> = (0..6).map(|n| law.retry_delay(n) / 1_000_000).collect();
     assert_eq!(delays, [200, 400, 800, 1_600, 2_000, 2_000]);
     assert_eq!(law.retry_delay(u32::MAX), 2_000_000_000);

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use host::unit::Ratio;
 use proptest::prelude::*;
 
-use super::memory::{Collector, Heap, Lack, MemoryLaw};
+use super::memory::{AllocError, Collector, Heap, MemoryParams};
 
 const BASELINE: u64 = 1_000;
 
-fn law(collector: Collector) -> MemoryLaw {
-    MemoryLaw {
+fn memory_params(collector: Collector) -> MemoryParams {
+    MemoryParams {
         collector,
         limit: 200_000,
         heap_limit: 100_000,
@@ -29,7 +29,7 @@ fn law(collector: Collector) -> MemoryLaw {
 }
 
 #[derive(Clone, Debug)]
-enum Act {
+enum HeapOp {
     Claim(u64),
     Resize(usize, u64),
     Release(usize),
@@ -42,13 +42,13 @@ fn size() -> impl Strategy<Value = u64> {
     prop_oneof![4 => 0u64..1_200, 2 => 900u64..9_000, 1 => 30_000u64..41_000]
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn heap_op() -> impl Strategy<Value = HeapOp> {
     prop_oneof![
-        4 => size().prop_map(Act::Claim),
-        3 => (any::<usize>(), size()).prop_map(|(i, b)| Act::Resize(i, b)),
-        2 => any::<usize>().prop_map(Act::Release),
-        3 => size().prop_map(Act::Allocate),
-        1 => Just(Act::Collect),
+        4 => size().prop_map(HeapOp::Claim),
+        3 => (any::<usize>(), size()).prop_map(|(i, b)| HeapOp::Resize(i, b)),
+        2 => any::<usize>().prop_map(HeapOp::Release),
+        3 => size().prop_map(HeapOp::Allocate),
+        1 => Just(HeapOp::Collect),
     ]
 }
 
@@ -58,36 +58,36 @@ fn collector() -> impl Strategy<Value = Collector> {
 
 /// Applies an operation to the heap and to the map of live allocations. Returns the number of bytes
 /// allocated.
-fn carry_out(
+fn apply(
     heap: &mut Heap,
-    ledger: &mut BTreeMap<u64, u64>,
-    act: &Act,
-) -> Result<u64, (Lack, u64)> {
-    let pick = |ledger: &BTreeMap<u64, u64>, i: usize| {
-        ledger.iter().nth(i % ledger.len().max(1)).map(|(id, bytes)| (*id, *bytes))
+    allocations: &mut BTreeMap<u64, u64>,
+    op: &HeapOp,
+) -> Result<u64, (AllocError, u64)> {
+    let pick = |allocations: &BTreeMap<u64, u64>, i: usize| {
+        allocations.iter().nth(i % allocations.len().max(1)).map(|(id, bytes)| (*id, *bytes))
     };
-    match *act {
-        Act::Claim(bytes) => {
-            let id = heap.claim("claim", bytes).map_err(|lack| (lack, bytes))?;
-            assert!(ledger.insert(id, bytes).is_none(), "an allocation id was reused");
+    match *op {
+        HeapOp::Claim(bytes) => {
+            let id = heap.claim("claim", bytes).map_err(|error| (error, bytes))?;
+            assert!(allocations.insert(id, bytes).is_none(), "an allocation id was reused");
             Ok(bytes)
         }
-        Act::Resize(i, bytes) => {
-            let Some((id, before)) = pick(ledger, i) else { return Ok(0) };
-            let more = bytes.saturating_sub(before);
-            heap.resize(id, bytes).map_err(|lack| (lack, more))?;
-            ledger.insert(id, bytes);
-            Ok(more)
+        HeapOp::Resize(i, bytes) => {
+            let Some((id, before)) = pick(allocations, i) else { return Ok(0) };
+            let growth = bytes.saturating_sub(before);
+            heap.resize(id, bytes).map_err(|error| (error, growth))?;
+            allocations.insert(id, bytes);
+            Ok(growth)
         }
-        Act::Release(i) => {
-            if let Some((id, _)) = pick(ledger, i) {
+        HeapOp::Release(i) => {
+            if let Some((id, _)) = pick(allocations, i) {
                 heap.release(id);
-                ledger.remove(&id);
+                allocations.remove(&id);
             }
             Ok(0)
         }
-        Act::Allocate(bytes) => heap.allocate(bytes).map(|()| bytes).map_err(|l| (l, bytes)),
-        Act::Collect => {
+        HeapOp::Allocate(bytes) => heap.allocate(bytes).map(|()| bytes).map_err(|l| (l, bytes)),
+        HeapOp::Collect => {
             heap.collect();
             Ok(0)
         }
@@ -97,39 +97,39 @@ fn carry_out(
 proptest! {
     #[test]
     fn heap_matches_naive_model(
-        collector in collector(), acts in prop::collection::vec(act(), 1..200),
+        collector in collector(), ops in prop::collection::vec(heap_op(), 1..200),
     ) {
-        let law = law(collector);
+        let law = memory_params(collector);
         let mut heap = Heap::new(law);
-        let mut ledger = BTreeMap::new();
+        let mut allocations = BTreeMap::new();
         let mut allocated = 0;
         let mut freed = 0;
         // Bytes that were released, or were garbage from the start.
         let mut dropped = 0;
-        for act in &acts {
-            let live = ledger.values().sum::<u64>();
-            match carry_out(&mut heap, &mut ledger, act) {
+        for op in &ops {
+            let live = allocations.values().sum::<u64>();
+            match apply(&mut heap, &mut allocations, op) {
                 Ok(bytes) => {
                     allocated += bytes;
-                    dropped += live + bytes - ledger.values().sum::<u64>();
+                    dropped += live + bytes - allocations.values().sum::<u64>();
                 }
-                Err((Lack::Refused, bytes)) => {
+                Err((AllocError::Refused, bytes)) => {
                     let after = live + BASELINE + bytes;
                     prop_assert!(bytes > law.object_max || after > law.heap_limit);
                     prop_assert!(bytes > law.object_max || collector == Collector::DotnetServer);
                 }
-                Err((Lack::Ended { held }, bytes)) => {
+                Err((AllocError::Ended { held }, bytes)) => {
                     prop_assert!(held > law.heap_limit && held >= live + BASELINE + bytes);
                     prop_assert!(collector != Collector::DotnetServer);
                     heap.clear();
-                    ledger.clear();
+                    allocations.clear();
                     dropped = freed;
                 }
             }
             if let Some(collection) = heap.take_collection() {
                 freed += collection.garbage;
             }
-            prop_assert_eq!(heap.live(), BASELINE + ledger.values().sum::<u64>());
+            prop_assert_eq!(heap.live(), BASELINE + allocations.values().sum::<u64>());
             prop_assert_eq!(heap.held(), heap.live() + heap.garbage());
             let garbage = if collector == Collector::None { 0 } else { dropped - freed };
             prop_assert_eq!(heap.garbage(), garbage);
@@ -137,17 +137,17 @@ proptest! {
             prop_assert!(heap.peak() >= heap.held() && heap.held() <= law.limit);
         }
         let claims: u64 = heap.claimed().values().map(|(_, count)| count).sum();
-        prop_assert_eq!(claims, ledger.len() as u64);
+        prop_assert_eq!(claims, allocations.len() as u64);
     }
 
     #[test]
     fn full_collection_frees_exactly_the_garbage(
-        acts in prop::collection::vec(act(), 1..100),
+        ops in prop::collection::vec(heap_op(), 1..100),
     ) {
-        let mut heap = Heap::new(law(Collector::DotnetServer));
-        let mut ledger = BTreeMap::new();
-        for act in &acts {
-            let _ = carry_out(&mut heap, &mut ledger, act);
+        let mut heap = Heap::new(memory_params(Collector::DotnetServer));
+        let mut allocations = BTreeMap::new();
+        for op in &ops {
+            let _ = apply(&mut heap, &mut allocations, op);
         }
         heap.take_collection();
         let live = heap.live();
@@ -162,7 +162,7 @@ proptest! {
     fn gc_pause_grows_with_live_and_large_object_bytes(
         live in 0u64..1 << 40, large in 0u64..1 << 40, more in 0u64..1 << 40,
     ) {
-        let law = law(Collector::V8);
+        let law = memory_params(Collector::V8);
         let pause = law.full_pause(live, large);
         prop_assert!(pause >= law.pause_base_ns);
         prop_assert!(law.full_pause(live + more, large) >= pause);
@@ -175,7 +175,7 @@ proptest! {
 
 #[test]
 fn young_collection_frees_small_garbage_but_not_large() {
-    let mut heap = Heap::new(law(Collector::DotnetServer));
+    let mut heap = Heap::new(memory_params(Collector::DotnetServer));
     (0..60).for_each(|_| heap.allocate(999).unwrap());
     // The young generation holds five objects of 999 bytes.
     let young = heap.take_collection().expect("collections");
@@ -192,7 +192,7 @@ fn young_collection_frees_small_garbage_but_not_large() {
 
 #[test]
 fn survivor_of_young_collection_is_freed_only_by_full_collection() {
-    let mut heap = Heap::new(law(Collector::V8));
+    let mut heap = Heap::new(memory_params(Collector::V8));
     let kept = heap.claim("kept", 900).unwrap();
     (0..6).for_each(|_| heap.allocate(900).unwrap());
     assert!(heap.take_collection().is_some_and(|c| !c.full && c.garbage == 4 * 900));
@@ -204,19 +204,19 @@ fn survivor_of_young_collection_is_freed_only_by_full_collection() {
 
 #[test]
 fn full_collection_starts_at_threshold_and_then_backs_off() {
-    let mut heap = Heap::new(law(Collector::DotnetServer));
+    let mut heap = Heap::new(memory_params(Collector::DotnetServer));
     let mut live = Vec::new();
-    let mut at = Vec::new();
+    let mut collected_at = Vec::new();
     for n in 0..99 {
         live.push(heap.claim("table", 1_000).unwrap());
         if heap.take_collection().is_some() {
-            at.push(n);
+            collected_at.push(n);
         }
     }
     // The runtime holds 1,000 bytes. The first collection is at 80% of 100,000 bytes, and each
     // later one after half of the remaining space is used.
-    assert_eq!(at, [79, 89, 94, 96, 97, 98]);
-    assert_eq!(heap.claim("table", 1_000), Err(Lack::Refused));
+    assert_eq!(collected_at, [79, 89, 94, 96, 97, 98]);
+    assert_eq!(heap.claim("table", 1_000), Err(AllocError::Refused));
     assert!(
         heap.take_collection().is_some_and(|c| c.full),
         "a full collection must run before an allocation fails"
@@ -227,21 +227,21 @@ fn full_collection_starts_at_threshold_and_then_backs_off() {
 
 #[test]
 fn process_is_killed_at_memory_limit_even_before_a_collection() {
-    let mut law = law(Collector::DotnetServer);
+    let mut law = memory_params(Collector::DotnetServer);
     law.limit = 50_000;
     let mut heap = Heap::new(law);
     (0..4).for_each(|_| heap.allocate(12_000).unwrap());
-    assert_eq!(heap.allocate(12_000), Err(Lack::Ended { held: 61_000 }));
-    let mut v8 = Heap::new(MemoryLaw { collector: Collector::V8, limit: u64::MAX, ..law });
+    assert_eq!(heap.allocate(12_000), Err(AllocError::Ended { held: 61_000 }));
+    let mut v8 = Heap::new(MemoryParams { collector: Collector::V8, limit: u64::MAX, ..law });
     for _ in 0..4 {
         v8.claim("array", 24_000).unwrap();
     }
-    assert_eq!(v8.claim("array", 24_000), Err(Lack::Ended { held: 121_000 }));
+    assert_eq!(v8.claim("array", 24_000), Err(AllocError::Ended { held: 121_000 }));
 }
 
 #[test]
 fn without_gc_memory_is_freed_immediately_and_peak_is_tracked() {
-    let mut heap = Heap::new(law(Collector::None));
+    let mut heap = Heap::new(memory_params(Collector::None));
     let claim = heap.claim("table", 30_000).unwrap();
     heap.allocate(9_000).unwrap();
     heap.resize(claim, 10_000).unwrap();

@@ -8,9 +8,9 @@ use host::{Chunks, OpenMode};
 use proptest::prelude::*;
 
 use super::files::{Files, Survivor};
-use super::tests_files::{World, op};
+use super::tests_files::{Harness, op};
 
-fn all_of(files: &Files) -> Vec<(String, Vec<u8>)> {
+fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
     let read = |name: String| {
         let file = files.find(&name).unwrap();
         let bytes = files.read_at(file, 0, u64::MAX).to_bytes().to_vec();
@@ -24,26 +24,26 @@ proptest! {
     fn recorded_power_loss_replays_exactly(
         ops in prop::collection::vec(op(), 0..50), seed in any::<u64>(),
     ) {
-        let mut drawn = World::play(&ops);
-        let mut replayed = World::play(&ops);
-        let record = drawn.power_loss(seed);
+        let mut original = Harness::from_ops(&ops);
+        let mut replayed = Harness::from_ops(&ops);
+        let record = original.power_loss(seed);
         let again = replayed.files.power_loss_exact(&record, None);
         prop_assert_eq!(again, record);
-        prop_assert_eq!(all_of(&drawn.files), all_of(&replayed.files));
-        prop_assert_eq!(drawn.files.space_left(), replayed.files.space_left());
-        prop_assert_eq!(drawn.files.bytes(), replayed.files.bytes());
+        prop_assert_eq!(read_all_files(&original.files), read_all_files(&replayed.files));
+        prop_assert_eq!(original.files.space_left(), replayed.files.space_left());
+        prop_assert_eq!(original.files.bytes(), replayed.files.bytes());
     }
 
     #[test]
     fn fsynced_data_survives_power_loss(ops in prop::collection::vec(op(), 0..50), seed in any::<u64>()) {
-        let mut world = World::play(&ops);
+        let mut world = Harness::from_ops(&ops);
         world.sync_all();
-        let before = all_of(&world.files);
+        let before = read_all_files(&world.files);
         for (name, bytes) in &before {
             prop_assert_eq!(world.files.durable_len(name), bytes.len() as u64);
         }
         prop_assert_eq!(world.power_loss(seed), vec![]);
-        prop_assert_eq!(all_of(&world.files), before);
+        prop_assert_eq!(read_all_files(&world.files), before);
     }
 
     #[test]
@@ -135,9 +135,9 @@ fn file_can_vanish_if_its_directory_was_not_fsynced() {
         }
         assert_eq!(files.durable_len("new"), 0);
         let lost = |path: &str, n| Survivor { path: path.into(), dirty_bytes: n, kept_bytes: 0 };
-        let mut told = vec![lost("", 1), lost("new", 10)];
-        told.truncate(if synced { 1 } else { 2 });
-        assert_eq!(files.power_loss(&mut |_, _| 0, None), told);
+        let mut expected = vec![lost("", 1), lost("new", 10)];
+        expected.truncate(if synced { 1 } else { 2 });
+        assert_eq!(files.power_loss(&mut |_, _| 0, None), expected);
         assert_eq!((files.find("new"), files.bytes(), files.len(file)), (None, 0, 0));
         assert!(files.append(file, vec![1].into()).is_err());
     }
@@ -183,10 +183,10 @@ fn directory_rename_is_atomic() {
         files.rename("new/", "old/").unwrap();
         assert_eq!(files.durable_len("old/a"), 0);
         files.power_loss(&mut |_, _| kept, None);
-        let whole = match kept {
+        let expected = match kept {
             0 => ["new/", "new/a", "new/b/c", "newer", "old/"].to_vec(),
             _ => ["newer", "old/", "old/a", "old/b/c"].to_vec(),
         };
-        assert_eq!(files.list(""), whole);
+        assert_eq!(files.list(""), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! Property tests of the round-robin scheduler `Share`. Every job completes once and in order
+//! Property tests of the round-robin scheduler `RoundRobin`. Every job completes once and in order
 //! within its key, no server idles while there is work for it, and backlogged keys stay within one
 //! quantum of each other. A freeze only delays work, and the result does not depend on when
 //! `advance` is called.
@@ -6,11 +6,11 @@
 use proptest::prelude::*;
 
 use super::Time;
-use super::share::Share;
+use super::share::RoundRobin;
 
 const QUANTUM: u64 = 10;
 /// A `polls` pattern for `run_script` that processes every event at its own time.
-const EVERY: [u8; 1] = [1];
+const POLL_ALWAYS: [u8; 1] = [1];
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -37,21 +37,21 @@ fn script() -> impl Strategy<Value = Vec<(u64, Op)>> {
 
 /// The completed and the dropped jobs. Completion times are exact only if every event was polled.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Story {
+struct JobLog {
     done: Vec<(Time, u64)>,
     dropped: Vec<u64>,
 }
 
-impl Story {
+impl JobLog {
     /// Advances the scheduler to `until`, one event at a time.
-    fn advance(&mut self, share: &mut Share<u8>, until: Time) {
+    fn advance(&mut self, share: &mut RoundRobin<u8>, until: Time) {
         while let Some(at) = share.next().filter(|at| *at <= until) {
             self.collect(share, at);
         }
         self.collect(share, until);
     }
 
-    fn collect(&mut self, share: &mut Share<u8>, at: Time) {
+    fn collect(&mut self, share: &mut RoundRobin<u8>, at: Time) {
         let mut done = Vec::new();
         share.advance(at, &mut done);
         self.done.extend(done.into_iter().map(|job| (at, job)));
@@ -69,27 +69,27 @@ impl Story {
 /// Converts the script to absolute times, and adds a separate entry for the end of each freeze.
 fn timeline(script: &[(u64, Op)]) -> Vec<(Time, bool, Op)> {
     let mut at = 0;
-    let mut line = Vec::new();
+    let mut entries = Vec::new();
     for (dt, op) in script {
         at += dt;
-        line.push((at, true, op.clone()));
+        entries.push((at, true, op.clone()));
         if let Op::Freeze(span) | Op::FreezeKey(_, span) = op {
-            line.push((at + span, false, op.clone()));
+            entries.push((at + span, false, op.clone()));
         }
     }
-    line.sort_by_key(|l| l.0);
-    line
+    entries.sort_by_key(|l| l.0);
+    entries
 }
 
 /// Runs a script. Before operation `i`, pending events are processed one by one if
 /// `polls[i % polls.len()]` is non-zero. After the last operation, all remaining events are.
-fn play(servers: u32, line: &[(Time, bool, Op)], looks: &[u8]) -> Story {
-    let mut share = Share::new(servers, QUANTUM);
-    let mut story = Story::default();
+fn run_script(servers: u32, entries: &[(Time, bool, Op)], polls: &[u8]) -> JobLog {
+    let mut share = RoundRobin::new(servers, QUANTUM);
+    let mut log = JobLog::default();
     let mut frozen = [0u32; 5];
-    for (job, (at, begins, op)) in line.iter().enumerate() {
-        if looks.get(job % looks.len().max(1)).is_some_and(|look| *look > 0) {
-            story.advance(&mut share, *at);
+    for (job, (at, begins, op)) in entries.iter().enumerate() {
+        if polls.get(job % polls.len().max(1)).is_some_and(|poll| *poll > 0) {
+            log.advance(&mut share, *at);
         }
         match (op, begins) {
             (Op::Submit(key, demand), _) => share.submit(*at, *key, job as u64, *demand),
@@ -107,25 +107,25 @@ fn play(servers: u32, line: &[(Time, bool, Op)], looks: &[u8]) -> Story {
             (Op::Speed(ppm), _) => share.set_speed(*at, *ppm),
             (Op::Drop(key), _) => {
                 frozen[*key as usize] = 0;
-                story.dropped.extend(share.drop_keys(*at, |k| k == *key));
+                log.dropped.extend(share.drop_keys(*at, |k| k == *key));
             }
         }
     }
-    story.advance(&mut share, 1_000_000);
+    log.advance(&mut share, 1_000_000);
     assert_eq!((share.next(), share.busy()), (None, 0));
-    story
+    log
 }
 
-fn submitted(line: &[(Time, bool, Op)]) -> Vec<(u64, u8)> {
+fn submitted(entries: &[(Time, bool, Op)]) -> Vec<(u64, u8)> {
     let key = |(job, l): (usize, &(Time, bool, Op))| match l.2 {
         Op::Submit(key, _) => Some((job as u64, key)),
         _ => None,
     };
-    line.iter().enumerate().filter_map(key).collect()
+    entries.iter().enumerate().filter_map(key).collect()
 }
 
 /// Submits `jobs` jobs of 1 ns for each of `keys` keys, all at time zero.
-fn backlog(share: &mut Share<u8>, keys: u8, jobs: u64) {
+fn backlog(share: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
     for key in 0..keys {
         for job in 0..jobs {
             share.submit(0, key, u64::from(key) * jobs + job, 1);
@@ -136,27 +136,27 @@ fn backlog(share: &mut Share<u8>, keys: u8, jobs: u64) {
 proptest! {
     #[test]
     fn every_job_ends_once_and_in_key_order_regardless_of_polling(
-        servers in 1u32..5, script in script(), looks in prop::collection::vec(0u8..2, 1..9),
+        servers in 1u32..5, script in script(), polls in prop::collection::vec(0u8..2, 1..9),
     ) {
-        let line = timeline(&script);
-        let story = play(servers, &line, &EVERY);
-        let mut ended = story.order();
-        ended.extend(&story.dropped);
+        let entries = timeline(&script);
+        let log = run_script(servers, &entries, &POLL_ALWAYS);
+        let mut ended = log.order();
+        ended.extend(&log.dropped);
         ended.sort_unstable();
-        let jobs = submitted(&line);
+        let jobs = submitted(&entries);
         prop_assert_eq!(ended, jobs.iter().map(|j| j.0).collect::<Vec<_>>());
         for key in 0..5 {
             let mine = |job: &u64| jobs.contains(&(*job, key));
-            let done: Vec<u64> = story.order().into_iter().filter(mine).collect();
+            let done: Vec<u64> = log.order().into_iter().filter(mine).collect();
             prop_assert!(done.is_sorted(), "key {}: {:?}", key, done);
         }
-        prop_assert!(story.done.is_sorted_by_key(|d| d.0));
-        for looked in [play(servers, &line, &[]), play(servers, &line, &looks)] {
-            prop_assert_eq!(story.order(), looked.order());
-            prop_assert_eq!(&story.dropped, &looked.dropped);
+        prop_assert!(log.done.is_sorted_by_key(|d| d.0));
+        for polled in [run_script(servers, &entries, &[]), run_script(servers, &entries, &polls)] {
+            prop_assert_eq!(log.order(), polled.order());
+            prop_assert_eq!(&log.dropped, &polled.dropped);
             // After the script both runs process every event, so the completion times are exact.
-            let last = line.last().unwrap().0;
-            prop_assert_eq!(story.after(last), looked.after(last));
+            let last = entries.last().unwrap().0;
+            prop_assert_eq!(log.after(last), polled.after(last));
         }
     }
 
@@ -164,8 +164,8 @@ proptest! {
     fn jobs_of_one_key_run_sequentially(
         servers in 1u32..5, demands in prop::collection::vec(0u64..99, 1..20),
     ) {
-        let mut share = Share::new(servers, QUANTUM);
-        let mut story = Story::default();
+        let mut share = RoundRobin::new(servers, QUANTUM);
+        let mut log = JobLog::default();
         let mut sum = 0;
         let mut expected = Vec::new();
         for (job, demand) in demands.iter().enumerate() {
@@ -174,15 +174,15 @@ proptest! {
             expected.push((sum, job as u64));
         }
         prop_assert!(share.busy() <= 1);
-        story.advance(&mut share, 1_000_000);
-        prop_assert_eq!(story.done, expected);
+        log.advance(&mut share, 1_000_000);
+        prop_assert_eq!(log.done, expected);
     }
 
     #[test]
     fn no_server_idles_while_a_key_has_work(
         servers in 1u32..5, jobs in prop::collection::vec((0u8..6, 1u64..99), 1..40),
     ) {
-        let mut share = Share::new(servers, QUANTUM);
+        let mut share = RoundRobin::new(servers, QUANTUM);
         let mut sums = [0u64; 6];
         for (job, (key, demand)) in jobs.iter().enumerate() {
             share.submit(0, *key, job as u64, *demand);
@@ -204,7 +204,7 @@ proptest! {
 
     #[test]
     fn backlogged_keys_stay_within_a_quantum(servers in 1u32..4, keys in 2u8..6, at in 0u64..400) {
-        let mut share = Share::new(servers, QUANTUM);
+        let mut share = RoundRobin::new(servers, QUANTUM);
         backlog(&mut share, keys, 500);
         let mut done = Vec::new();
         share.advance(at, &mut done);
@@ -224,20 +224,20 @@ proptest! {
         from in 0u64..300, span in 0u64..200, nested in 0u64..200,
     ) {
         let run = |freeze: bool| {
-            let mut share = Share::new(servers, QUANTUM);
-            let mut story = Story::default();
+            let mut share = RoundRobin::new(servers, QUANTUM);
+            let mut log = JobLog::default();
             for (job, (key, demand)) in jobs.iter().enumerate() {
                 share.submit(0, *key, job as u64, *demand);
             }
             if freeze {
-                story.advance(&mut share, from);
+                log.advance(&mut share, from);
                 share.freeze(from);
                 share.freeze(from + nested.min(span));
                 share.thaw(from + span);
                 share.thaw(from + span);
             }
-            story.advance(&mut share, 1_000_000);
-            story.done
+            log.advance(&mut share, 1_000_000);
+            log.done
         };
         let shift = |(at, job): (Time, u64)| (if at > from { at + span } else { at }, job);
         prop_assert_eq!(run(true), run(false).into_iter().map(shift).collect::<Vec<_>>());
@@ -249,8 +249,8 @@ proptest! {
         own in 1u64..99, before in any::<bool>(),
     ) {
         let run = |with_frozen: bool| {
-            let mut share = Share::new(servers, QUANTUM);
-            let mut story = Story::default();
+            let mut share = RoundRobin::new(servers, QUANTUM);
+            let mut log = JobLog::default();
             if with_frozen && before {
                 share.submit(0, 9, 999, own);
             }
@@ -263,14 +263,14 @@ proptest! {
             for (job, (key, demand)) in jobs.iter().enumerate() {
                 share.submit(0, *key, job as u64, *demand);
             }
-            story.advance(&mut share, 10_000);
+            log.advance(&mut share, 10_000);
             if with_frozen {
                 assert_eq!(share.queued(9), 1);
                 share.thaw_key(10_000, 9);
-                story.advance(&mut share, 20_000);
-                assert_eq!(story.done.pop(), Some((10_000 + own, 999)));
+                log.advance(&mut share, 20_000);
+                assert_eq!(log.done.pop(), Some((10_000 + own, 999)));
             }
-            story
+            log
         };
         prop_assert_eq!(run(true), run(false));
     }
@@ -279,8 +279,8 @@ proptest! {
     fn work_is_the_integral_of_speed(
         demand in 1u64..5_000, speeds in prop::collection::vec((1u64..500, 1u32..3_000_000), 0..20),
     ) {
-        let mut share = Share::new(2, QUANTUM);
-        let mut story = Story::default();
+        let mut share = RoundRobin::new(2, QUANTUM);
+        let mut log = JobLog::default();
         share.submit(0, 0, 7, demand);
         let mut at = 0u64;
         let mut speed = 1_000_000u32;
@@ -295,15 +295,15 @@ proptest! {
             speed = next;
             share.set_speed(at, next);
         }
-        story.advance(&mut share, Time::MAX);
+        log.advance(&mut share, Time::MAX);
         let end = at + u64::try_from((all - work).div_ceil(u128::from(speed))).unwrap();
-        prop_assert_eq!(story.done, vec![(end, 7)]);
+        prop_assert_eq!(log.done, vec![(end, 7)]);
     }
 }
 
 #[test]
 fn uncontended_job_needs_only_one_event() {
-    let mut share = Share::new(1, QUANTUM);
+    let mut share = RoundRobin::new(1, QUANTUM);
     share.submit(0, 1, 1, 1_000_000);
     assert_eq!(share.next(), Some(1_000_000));
     // The running time slice is renewed at multiples of the quantum, as if each expiry had been an
@@ -318,7 +318,7 @@ fn uncontended_job_needs_only_one_event() {
 
 #[test]
 fn dropping_a_job_starts_the_next_job_of_its_key() {
-    let mut share = Share::new(1, QUANTUM);
+    let mut share = RoundRobin::new(1, QUANTUM);
     let mut done = Vec::new();
     share.submit(0, 0u8, 1, 30);
     share.submit(0, 0u8, 2, 5);

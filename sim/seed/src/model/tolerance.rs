@@ -31,17 +31,17 @@ pub enum Budget {
 /// The two corruption budgets and the hosts charged to each.
 #[derive(Clone, Debug, Default)]
 pub struct Tolerance {
-    damages: usize,
-    forgets: usize,
+    max_damaged: usize,
+    max_forgetful: usize,
     damaged: BTreeSet<usize>,
-    forgot: BTreeSet<usize>,
+    forgetful: BTreeSet<usize>,
 }
 
 impl Tolerance {
     /// Creates budgets that allow detectable corruption on `damages` hosts and undetectable data
     /// loss on `forgets` hosts.
     pub fn new(damages: usize, forgets: usize) -> Tolerance {
-        Tolerance { damages, forgets, ..Tolerance::default() }
+        Tolerance { max_damaged: damages, max_forgetful: forgets, ..Tolerance::default() }
     }
 
     /// Returns the largest number of hosts that can fail while a majority remains.
@@ -52,20 +52,20 @@ impl Tolerance {
     /// Returns whether this host's durable data may be corrupted detectably, and charges the host
     /// to the budget if so.
     pub fn admits_damage(&mut self, host: usize) -> bool {
-        admit(&mut self.damaged, self.damages, host)
+        admit(&mut self.damaged, self.max_damaged, host)
     }
 
     /// Returns whether this host may lose durable data undetectably, and charges the host to the
     /// budget if so.
     pub fn admits_forgetting(&mut self, host: usize) -> bool {
-        admit(&mut self.forgot, self.forgets, host)
+        admit(&mut self.forgetful, self.max_forgetful, host)
     }
 
     /// Formats a budget as it is written in a scenario, such as `damages = 2`.
     pub fn show(&self, budget: Budget) -> String {
         match budget {
-            Budget::Damages => format!("damages = {}", self.damages),
-            Budget::Forgets => format!("forgets = {}", self.forgets),
+            Budget::Damages => format!("damages = {}", self.max_damaged),
+            Budget::Forgets => format!("forgets = {}", self.max_forgetful),
         }
     }
 }
@@ -97,24 +97,24 @@ mod tests {
         #[test]
         fn budget_is_never_exceeded_and_admission_is_permanent(
             damages in 0usize..4, forgets in 0usize..4,
-            asks in prop::collection::vec((any::<bool>(), 0usize..7), 0..60),
+            requests in prop::collection::vec((any::<bool>(), 0usize..7), 0..60),
         ) {
             let mut tolerance = Tolerance::new(damages, forgets);
             let mut admitted = [BTreeSet::new(), BTreeSet::new()];
-            for (forgetting, host) in asks {
-                let asked = if forgetting {
+            for (forgetting, host) in requests {
+                let is_admitted = if forgetting {
                     tolerance.admits_forgetting(host)
                 } else {
                     tolerance.admits_damage(host)
                 };
-                let mine = &mut admitted[usize::from(forgetting)];
+                let hosts = &mut admitted[usize::from(forgetting)];
                 let budget = [damages, forgets][usize::from(forgetting)];
-                prop_assert!(asked || !mine.contains(&host), "an admitted host must stay admitted");
-                prop_assert!(asked || mine.len() == budget, "rejected although the budget had room");
-                if asked {
-                    mine.insert(host);
+                prop_assert!(is_admitted || !hosts.contains(&host), "an admitted host must stay admitted");
+                prop_assert!(is_admitted || hosts.len() == budget, "rejected although the budget had room");
+                if is_admitted {
+                    hosts.insert(host);
                 }
-                prop_assert!(mine.len() <= budget);
+                prop_assert!(hosts.len() <= budget);
             }
         }
     }

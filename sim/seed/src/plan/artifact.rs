@@ -19,7 +19,7 @@ use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show};
 
 use super::expect::Expect;
-use super::{EACH, Fired, Mask, Plan, Sky, When, WhenSpec, is_node, params};
+use super::{EACH, Fired, LatencyMode, Mask, Plan, When, WhenSpec, is_node, params};
 use crate::Time;
 use crate::branch::Branch;
 use crate::doc::{Doc, Problem, Reader};
@@ -43,11 +43,11 @@ impl Plan {
     ) -> Result<Plan, Vec<Problem>> {
         let doc = Doc::parse(file, text, "")?;
         let mut reader = Reader::new(&doc);
-        if let Some((key, why)) = unreadable(&mut reader) {
+        if let Some((key, why)) = fatal_error(&mut reader) {
             reader.problem(key, why);
             return Err(reader.problems);
         }
-        let mut plan = read_head(&mut reader);
+        let mut plan = read_plan_table(&mut reader);
         for i in 0..doc.count("fired") {
             plan.exact.extend(read_fired(&mut reader, registry, &format!("fired.{i}"), nodes));
         }
@@ -74,7 +74,7 @@ impl Plan {
             let _ = writeln!(out, "branch = \"{branch}\"");
         }
         let _ = writeln!(out, "tool = {}", quote(env!("CARGO_PKG_VERSION")));
-        if self.sky == Sky::Calm {
+        if self.sky == LatencyMode::Calm {
             let _ = writeln!(out, "weather = {}", quote(CALM));
         }
         if let Some(load) = self.load {
@@ -83,8 +83,8 @@ impl Plan {
         if let Some(expect) = &self.expect {
             expect.write(&mut out);
         }
-        for line in &self.exact {
-            line.write(&mut out);
+        for fault in &self.exact {
+            fault.write(&mut out);
         }
         out + &self.mask.show()
     }
@@ -92,24 +92,23 @@ impl Plan {
 
 impl Expect {
     fn write(&self, out: &mut String) {
-        let list = |words: &[String]| {
-            let quoted: Vec<String> = words.iter().map(|w| quote(w)).collect();
+        let list = |items: &[String]| {
+            let quoted: Vec<String> = items.iter().map(|w| quote(w)).collect();
             format!("[{}]", quoted.join(", "))
         };
         let _ = writeln!(out, "\n[expect]\ncheck = {}", quote(&self.check));
         let _ = writeln!(out, "class = {}", quote(&self.class));
-        for (name, words) in [("plants", &self.plants), ("sets", &self.sets), ("mute", &self.mute)]
-        {
-            if !words.is_empty() {
-                let _ = writeln!(out, "{name} = {}", list(words));
+        for (key, items) in [("plants", &self.plants), ("sets", &self.sets), ("mute", &self.mute)] {
+            if !items.is_empty() {
+                let _ = writeln!(out, "{key} = {}", list(items));
             }
         }
         if self.weave != 0 {
             let _ = writeln!(out, "weave = {}", self.weave);
         }
         let _ = writeln!(out, "digest = {}\n\n[envelope]", quote(&self.digest));
-        for (name, hash) in &self.envelope {
-            let _ = writeln!(out, "{name} = {}", quote(hash));
+        for (key, hash) in &self.envelope {
+            let _ = writeln!(out, "{key} = {}", quote(hash));
         }
     }
 }
@@ -164,7 +163,7 @@ fn time(ns: Time) -> String {
 
 /// Returns the key and message of an error that makes further parsing pointless: an empty file or
 /// an unsupported format version.
-fn unreadable(reader: &mut Reader<'_>) -> Option<(&'static str, String)> {
+fn fatal_error(reader: &mut Reader<'_>) -> Option<(&'static str, String)> {
     if reader.doc.keys().next().is_none() {
         return Some((
             "",
@@ -172,16 +171,16 @@ fn unreadable(reader: &mut Reader<'_>) -> Option<(&'static str, String)> {
         ));
     }
     let format = reader.one("plan", "format").filter(|format| *format != FORMAT.to_string())?;
-    let wrote = reader.one("plan", "tool").unwrap_or_else(|| "unknown".to_string());
+    let tool_version = reader.one("plan", "tool").unwrap_or_else(|| "unknown".to_string());
     let why = format!(
-        "this plan is in format {format}, written by version {wrote}; this program reads format \
+        "this plan is in format {format}, written by version {tool_version}; this program reads format \
          {FORMAT}. Replay it with the version that wrote it, or a later one"
     );
     Some(("plan.format", why))
 }
 
 /// Reads `[plan]`.
-fn read_head(reader: &mut Reader<'_>) -> Plan {
+fn read_plan_table(reader: &mut Reader<'_>) -> Plan {
     let scenario = reader.one("plan", "scenario");
     reader.one("plan", "tool");
     let branch = read_value(reader, "branch", Branch::parse);
@@ -190,12 +189,12 @@ fn read_head(reader: &mut Reader<'_>) -> Plan {
             .map_err(|_| format!("`{text}` is not a seed; expected a non-negative integer"))
     };
     let seed = read_value(reader, "seed", seed);
-    let sky = read_value(reader, "weather", |text| match text {
-        CALM => Ok(Sky::Calm),
+    let latency_mode = read_value(reader, "weather", |text| match text {
+        CALM => Ok(LatencyMode::Calm),
         _ => Err(format!("unknown value `{text}`; the only allowed value is `{CALM}`")),
     });
     let load = read_value(reader, "load", |text| parse_duration(text).map(nanos));
-    Plan { scenario, branch, seed, sky: sky.unwrap_or_default(), load, ..Plan::default() }
+    Plan { scenario, branch, seed, sky: latency_mode.unwrap_or_default(), load, ..Plan::default() }
 }
 
 /// Reads and parses an optional key of `[plan]`.
@@ -215,11 +214,11 @@ fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
         reader.expect("", "envelope");
         return None;
     }
-    let mut word = |name: &str| reader.one("expect", name);
-    let check = word("check").unwrap_or_default();
-    let class = word("class").unwrap_or_default();
-    let weave = word("weave");
-    let digest = word("digest").unwrap_or_default();
+    let mut read_key = |name: &str| reader.one("expect", name);
+    let check = read_key("check").unwrap_or_default();
+    let class = read_key("class").unwrap_or_default();
+    let weave = read_key("weave");
+    let digest = read_key("digest").unwrap_or_default();
     if check.is_empty() {
         reader.problem(
             "expect",
@@ -279,29 +278,29 @@ fn read_fired(
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
         reader.problem(&format!("{section}.hosts"), text);
     }
-    let Some(word) = registry.fault(&head.kind.0) else {
+    let Some(definition) = registry.fault(&head.kind.0) else {
         let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
         reader
             .problem(&format!("{section}.kind"), format!("unknown fault `{}`{hint}", head.kind.0));
         return None;
     };
     let mut params = Params::new();
-    reader.fields(section, "", &word.fields, &mut |name, text| {
+    reader.fields(section, "", &definition.fields, &mut |name, text| {
         params.insert(name.to_string(), text.to_string());
-        word.takes(name, text)
+        definition.takes(name, text)
     });
     let mut survivors: Vec<(String, Vec<Survivor>)> = Vec::new();
     for i in 0..reader.doc.count(&format!("{section}.survivors")) {
-        let here = format!("{section}.survivors.{i}");
-        let host = reader.one(&here, "host").unwrap_or_default();
-        let path = reader.one(&here, "path").unwrap_or_default();
+        let entry_key = format!("{section}.survivors.{i}");
+        let host = reader.one(&entry_key, "host").unwrap_or_default();
+        let path = reader.one(&entry_key, "path").unwrap_or_default();
         let mut size = |name: &str| {
-            let text = reader.one(&here, name)?;
+            let text = reader.one(&entry_key, name)?;
             <Size as Setting>::parse(&text, "").ok().map(|s| s.0)
         };
         let (Some(dirty_bytes), Some(kept_bytes)) = (size("dirty"), size("kept")) else {
             reader.problem(
-                &here,
+                &entry_key,
                 "a `survivors` entry needs `dirty` and `kept`, both as sizes such as \"512B\"",
             );
             continue;
@@ -317,10 +316,10 @@ fn read_fired(
     let lasts = nanos(head.lasts);
     let kind = head.kind.0;
     let trigger = head.trigger.0;
-    let origin = head.draws.0.split_once('.').and_then(|(line, n)| {
-        let line = line.parse::<u32>().ok()?;
+    let origin = head.draws.0.split_once('.').and_then(|(entry, n)| {
+        let entry = entry.parse::<u32>().ok()?;
         let n = n.parse::<u32>().ok()?;
-        Some((u64::from(line), u64::from(n)))
+        Some((u64::from(entry), u64::from(n)))
     });
     let Some(origin) = origin else {
         let text = format!(

@@ -51,9 +51,9 @@ impl Between {
     /// Splits `hosts`, the resolved hosts in order, into the groups.
     pub fn groups<'a>(&self, mut hosts: &'a [usize]) -> Vec<&'a [usize]> {
         let take = |group: &Vec<String>| {
-            let (these, rest) = hosts.split_at(group.len().min(hosts.len()));
+            let (members, rest) = hosts.split_at(group.len().min(hosts.len()));
             hosts = rest;
-            these
+            members
         };
         self.0.iter().map(take).collect()
     }
@@ -67,18 +67,18 @@ impl Between {
     ) -> Option<Between> {
         let key = r.expect(section, name);
         let nested = (0..).map_while(|i| r.doc.get(&format!("{key}.{i}")));
-        let (items, joint): (Vec<_>, _) = match r.doc.get(&key) {
+        let (items, separator): (Vec<_>, _) = match r.doc.get(&key) {
             Some(item) => (vec![item], ","),
             None => (nested.collect(), " "),
         };
         let origin = items.first()?.place.clone();
         let text = |item: &crate::doc::Item| match &item.value {
             Value::One(text) => text.clone(),
-            Value::Many(names) => names.join(joint),
+            Value::Many(names) => names.join(separator),
         };
         let value = items.into_iter().map(text).collect::<Vec<_>>().join(",");
         r.accept_below(&key);
-        let between = Between::parse(&value, "").and_then(|between| between.fitting(nodes));
+        let between = Between::parse(&value, "").and_then(|between| between.validate_hosts(nodes));
         r.effective.push(Effective { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {
@@ -90,7 +90,7 @@ impl Between {
         between.map_err(|why| r.problem(&key, why)).ok()
     }
 
-    fn fitting(self, nodes: u64) -> Result<Between, String> {
+    fn validate_hosts(self, nodes: u64) -> Result<Between, String> {
         let known = |name: &String| ROLES.contains(&name.as_str()) || is_node(name, nodes);
         match self.0.iter().flatten().find(|name| !known(name)) {
             Some(name) => {

@@ -7,47 +7,47 @@
 use std::time::Duration;
 
 use host::Rng;
-use host::settings::{Setting, longer};
+use host::settings::{Setting, containing};
 use host::unit::{Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show};
 use host::unit::{show_ratio, show_size};
 
 use crate::fault::Changes;
-use crate::registry::{Word, near};
+use crate::registry::{Definition, near};
 
-type Read = fn(&str) -> Option<u64>;
-type Show = fn(u64) -> String;
+type Parser = fn(&str) -> Option<u64>;
+type Formatter = fn(u64) -> String;
 
 /// The parser and formatter for each type of value that can form a range.
-const KINDS: [(Read, Show); 4] = [
+const RANGE_TYPES: [(Parser, Formatter); 4] = [
     (|t| parse_duration(t).ok().map(nanos), |n| show(Duration::from_nanos(n))),
-    (|t| t.contains('%').then(|| parse_ratio(t).ok())?.map(|r| u64::from(r.0)), show_share),
+    (|t| t.contains('%').then(|| parse_ratio(t).ok())?.map(|r| u64::from(r.0)), show_percentage),
     (|t| parse_size(t).ok().map(|s| s.0), |n| show_size(Size(n))),
     (|t| t.trim().parse().ok(), |n| n.to_string()),
 ];
 
-fn show_share(ppm: u64) -> String {
+fn show_percentage(ppm: u64) -> String {
     show_ratio(Ratio(u32::try_from(ppm).unwrap_or(u32::MAX)))
 }
 
 /// Parses a range into its bounds and the formatter for its type of value.
-fn ends(text: &str) -> Option<(u64, u64, Show)> {
+fn parse_range(text: &str) -> Option<(u64, u64, Formatter)> {
     let (low, high) = text.split_once("..")?;
-    KINDS.iter().find_map(|(read, show)| Some((read(low)?, read(high)?, *show)))
+    RANGE_TYPES.iter().find_map(|(read, show)| Some((read(low)?, read(high)?, *show)))
 }
 
 /// Checks that every choice, and both bounds of every range, is a valid value for the parameter
 /// `name`.
-pub(super) fn check<T>(word: &Word<T>, name: &str, text: &str) -> Result<(), String> {
-    let takes = |value: &str| word.takes(name, value.trim());
+pub(super) fn check<T>(definition: &Definition<T>, name: &str, text: &str) -> Result<(), String> {
+    let validate = |value: &str| definition.takes(name, value.trim());
     // A range inside a change of node settings is passed on unsampled. The node samples it itself.
-    let whole = word.fields.iter().any(|f| f.name == name && f.kind == Changes::KIND);
-    let range = |choice| str::split_once(choice, "..").filter(|_| !whole);
+    let is_verbatim = definition.fields.iter().any(|f| f.name == name && f.kind == Changes::KIND);
+    let range = |choice| str::split_once(choice, "..").filter(|_| !is_verbatim);
     text.split('|').map(str::trim).try_for_each(|choice| match range(choice) {
-        None => takes(choice),
+        None => validate(choice),
         Some((low, high)) => {
-            takes(low)?;
-            takes(high)?;
-            match ends(choice) {
+            validate(low)?;
+            validate(high)?;
+            match parse_range(choice) {
                 None => Err(format!(
                     "cannot sample from `{choice}`; a range needs two durations, percentages, \
                      sizes or counts"
@@ -65,7 +65,7 @@ pub(super) fn check<T>(word: &Word<T>, name: &str, text: &str) -> Result<(), Str
 pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
     let choices: Vec<&str> = text.split('|').map(str::trim).collect();
     let choice = choices[rng.below(choices.len() as u64) as usize];
-    match ends(choice) {
+    match parse_range(choice) {
         Some((low, high, show)) => show(rng.between(low, high)),
         None => choice.to_string(),
     }
@@ -75,7 +75,8 @@ pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
 /// rounded down to one significant digit. A value without a unit is a count. The result is empty
 /// for non-numeric text and for values of 1 or less.
 pub fn simpler(text: &str) -> Vec<String> {
-    let Some((value, show)) = KINDS.iter().find_map(|(read, show)| Some((read(text)?, *show)))
+    let Some((value, show)) =
+        RANGE_TYPES.iter().find_map(|(read, show)| Some((read(text)?, *show)))
     else {
         return Vec::new();
     };
@@ -88,11 +89,11 @@ pub fn simpler(text: &str) -> Vec<String> {
 
 /// Returns a hint to append to an error about an unknown name: `; did you mean ...?` for a close
 /// match, otherwise a list of the names that contain it, if any.
-pub(super) fn hint<'a>(word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
-    let words: Vec<&str> = words.into_iter().collect();
-    match (near(word, words.iter().copied()), &longer(word, words)[..]) {
-        (near, many) if !near.is_empty() || many.is_empty() => near,
-        (_, many) => format!("; possible matches: {}", many.join(", ")),
+pub(super) fn hint<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
+    let candidates: Vec<&str> = candidates.into_iter().collect();
+    match (near(name, candidates.iter().copied()), &containing(name, candidates)[..]) {
+        (near, containing) if !near.is_empty() || containing.is_empty() => near,
+        (_, containing) => format!("; possible matches: {}", containing.join(", ")),
     }
 }
 
@@ -166,7 +167,7 @@ mod tests {
         fn sampled_value_is_within_the_range(key: u8, a in 0u64..1_000_000, b in 0u64..1_000_000) {
             let low = a.min(b);
             let high = a.max(b);
-            for (read, show) in KINDS {
+            for (read, show) in RANGE_TYPES {
                 let text = draw(&mut rng(key), &format!("{}..{}", show(low), show(high)));
                 let value = read(&text).expect("a single value");
                 prop_assert!(value >= low && value <= high, "{text}");

@@ -42,24 +42,24 @@ impl Swarm {
 
 /// The `lasts` key of a fault: alternative durations, one of which is chosen at random.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lasts(Vec<Length>);
+pub struct Lasts(Vec<DurationSpec>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Length {
-    Within(Span),
-    Around,
+enum DurationSpec {
+    Range(Span),
+    AroundTimeout,
 }
 
 impl Lasts {
     /// Parses `20ms..2s`, `around`, or several of these separated by `|`.
     pub fn parse(text: &str, swarm: &Swarm) -> Result<Lasts, String> {
-        let one = |text: &str| match text.trim() {
+        let parse_one = |text: &str| match text.trim() {
             AROUND if swarm.around.is_empty() => {
                 Err("`around` needs a list of timeouts; name their keys in `[swarm] around = \
                      [KEY, ..]`"
                     .to_string())
             }
-            AROUND => Ok(Length::Around),
+            AROUND => Ok(DurationSpec::AroundTimeout),
             text if nearest(text, [AROUND]).is_some() => {
                 Err(format!("`{text}` is not a duration; did you mean `{AROUND}`?"))
             }
@@ -67,19 +67,19 @@ impl Lasts {
                 span if span.max > DAY => {
                     Err(format!("`{text}` is longer than the maximum of one day"))
                 }
-                span => Ok(Length::Within(span)),
+                span => Ok(DurationSpec::Range(span)),
             },
         };
-        text.split('|').map(one).collect::<Result<_, _>>().map(Lasts)
+        text.split('|').map(parse_one).collect::<Result<_, _>>().map(Lasts)
     }
 
     /// Samples a duration, in nanoseconds.
     pub fn draw(&self, rng: &mut Rng, swarm: &Swarm) -> Time {
         match self.0[rng.below(self.0.len() as u64) as usize] {
-            Length::Within(span) => rng.between(nanos(span.min), nanos(span.max)),
-            Length::Around => {
+            DurationSpec::Range(span) => rng.between(nanos(span.min), nanos(span.max)),
+            DurationSpec::AroundTimeout => {
                 let timeout = swarm.around[rng.below(swarm.around.len() as u64) as usize];
-                let (low, high) = PLACES[rng.below(PLACES.len() as u64) as usize];
+                let (low, high) = TIMEOUT_BANDS[rng.below(TIMEOUT_BANDS.len() as u64) as usize];
                 rng.between(timeout / 100 * low, timeout / 100 * high)
             }
         }
@@ -89,7 +89,7 @@ impl Lasts {
 const DAY: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 
 /// The ranges below, at and above a timeout, as percentages of it.
-const PLACES: [(u64, u64); 3] = [(40, 95), (95, 105), (105, 250)];
+const TIMEOUT_BANDS: [(u64, u64); 3] = [(40, 95), (95, 105), (105, 250)];
 
 #[cfg(test)]
 mod tests {
@@ -116,7 +116,7 @@ mod tests {
         for n in 0..600 {
             let drawn = lasts.draw(&mut Draws::new(n).stream("t", 0, 0), &swarm());
             for (i, timeout) in swarm().around.iter().enumerate() {
-                for (j, (low, high)) in PLACES.iter().enumerate() {
+                for (j, (low, high)) in TIMEOUT_BANDS.iter().enumerate() {
                     let inside = drawn >= timeout * low / 100 && drawn <= timeout * high / 100;
                     seen[i * 3 + j] += u64::from(inside);
                 }

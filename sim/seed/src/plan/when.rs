@@ -7,14 +7,14 @@ use std::time::Duration;
 use host::settings::Setting;
 use host::unit::{Span, parse_span};
 
-use super::{EACH, WhenSpec, counts, is_node, params};
+use super::{EACH, WhenSpec, is_node, params, parse_count_range};
 use crate::condition::Condition;
 use crate::doc::{Effective, Reader};
 use crate::registry::{Registry, unknown};
 
 /// The delay from a condition becoming true to its fault. It gives the fault a separate wake-up of
 /// the engine, as in a replay.
-const REACTION: Duration = Duration::from_millis(1);
+const CONDITION_DELAY: Duration = Duration::from_millis(1);
 
 impl WhenSpec {
     /// Whether the fault fires at every occurrence of its event.
@@ -30,7 +30,7 @@ impl WhenSpec {
     ) -> Option<WhenSpec> {
         let path = format!("{section}.when");
         if reader.doc.has_table(&path) {
-            let word = reader.one(&path, "event");
+            let event = reader.one(&path, "event");
             let on = reader.one(&path, "on");
             let nth = reader.one(&path, "nth").unwrap_or("1".into());
             let after = reader.one(&path, "after").unwrap_or("0ns".into());
@@ -47,19 +47,21 @@ impl WhenSpec {
             }
             let nth = match nth.as_str() {
                 "each" => Ok((EACH, EACH)),
-                _ => counts(&nth, 1, 1_000_000)
+                _ => parse_count_range(&nth, 1, 1_000_000)
                     .map_err(|why| format!("{why} (`each` is also allowed)")),
             };
             let nth = nth.map_err(|why| reader.problem(&format!("{path}.nth"), why));
             let after = <Span as Setting>::parse(&after, "0ns..24h")
                 .map_err(|why| reader.problem(&format!("{path}.after"), why));
-            match &word {
+            match &event {
                 None => reader
                     .problem(&path, "missing key `event`: name the event that triggers the fault"),
-                Some(word) if !registry.event_words().contains(&word.as_str()) => {
-                    let hint = params::hint(word, registry.event_words());
-                    reader
-                        .problem(&format!("{path}.event"), format!("unknown event `{word}`{hint}"));
+                Some(event) if !registry.event_words().contains(&event.as_str()) => {
+                    let hint = params::hint(event, registry.event_words());
+                    reader.problem(
+                        &format!("{path}.event"),
+                        format!("unknown event `{event}`{hint}"),
+                    );
                 }
                 Some(_) => {}
             }
@@ -67,7 +69,7 @@ impl WhenSpec {
                 let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
                 reader.problem(&format!("{path}.on"), text);
             }
-            return Some(WhenSpec::Event { word: word?, on, nth: nth.ok()?, after: after.ok()? });
+            return Some(WhenSpec::Event { word: event?, on, nth: nth.ok()?, after: after.ok()? });
         }
         let text = reader.one(section, "when").unwrap_or("0ns".into());
         reader.note(&path);
@@ -77,15 +79,15 @@ impl WhenSpec {
     /// Parses a time, a range or a condition. A condition is stored as an event trigger, with its
     /// text as the event name.
     fn parse(text: &str, registry: &Registry) -> Result<WhenSpec, String> {
-        let Some(condition) = Condition::of(text) else {
+        let Some(condition) = Condition::parse(text) else {
             return parse_span(text).map(WhenSpec::At);
         };
-        let measures = || registry.measures.iter().map(|(name, _)| *name);
-        if !measures().any(|name| name == condition.measure) {
-            return Err(unknown("metric", condition.measure, measures()));
+        let metrics = || registry.measures.iter().map(|(name, _)| *name);
+        if !metrics().any(|name| name == condition.metric) {
+            return Err(unknown("metric", condition.metric, metrics()));
         }
-        condition.check()?;
-        let after = Span { min: REACTION, max: REACTION };
+        condition.validate()?;
+        let after = Span { min: CONDITION_DELAY, max: CONDITION_DELAY };
         Ok(WhenSpec::Event { word: text.trim().to_string(), on: None, nth: (1, 1), after })
     }
 }

@@ -4,7 +4,7 @@ use super::options::Options;
 use crate::draw::Draws;
 use crate::engine::Setup;
 use crate::history::Trace;
-use crate::plan::Sky;
+use crate::plan::LatencyMode;
 use crate::scenario::Scenario;
 use crate::world::{Env, Faults, Observation, World};
 
@@ -16,19 +16,19 @@ pub(super) fn build(
     options: &Options,
     draws: Draws,
     setup: &Setup,
-    sky: Sky,
+    latency_mode: LatencyMode,
 ) -> World {
     let nodes = scenario.cluster.hosts as usize;
-    let clients = setup.loads.len();
+    let clients = setup.workloads.len();
     let mut profile = scenario.profile.clone();
-    if sky == Sky::Calm {
+    if latency_mode == LatencyMode::Calm {
         profile.hardware.calm();
     }
     let tolerance = scenario.atlas.clone();
     let mut faults =
-        Faults::new(setup.lines.len(), nodes + clients, tolerance, options.plants.clone());
+        Faults::new(setup.plan.len(), nodes + clients, tolerance, options.plants.clone());
     if options.trace == Trace::Full {
-        faults.record_moments();
+        faults.record_disk_events();
     }
     let mut env = Env::new(profile, draws, nodes, clients, faults);
     env.digest.keep(options.window.clone());

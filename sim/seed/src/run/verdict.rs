@@ -2,14 +2,14 @@
 //! if its checks and workloads have evidence that something was tested. If not, it is `vacuous` or
 //! `unknown`, and [`Outcome::undecided`] has the reasons.
 
-use super::ledger;
-use super::measures::{show, tax};
+use super::fault_effects;
+use super::metrics::{poll_overhead_ppm, show};
 use super::options::Options;
 use crate::check::{Instants, Measure, Property, Unit, View};
 use crate::engine::Report;
 use crate::evidence::{Evidence, MistakeKind};
 use crate::history::History;
-use crate::outcome::{Class, Examined, Outcome, SymptomSeen, Verdict};
+use crate::outcome::{Class, Examined, Outcome, SymptomResult, Verdict};
 use crate::plan::{Plan, Selector};
 use crate::registry::unknown;
 use crate::scenario::{Scenario, Symptom};
@@ -31,10 +31,10 @@ pub(super) fn judge(
     let mut undecided = history.conclude(&world);
     let evidence = evidence(scenario, &plan, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
-    let measures = measured(&world, &history);
-    let shown = symptoms(scenario, &plan, &history, &measures)?;
+    let metrics = collect_metrics(&world, &history);
+    let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
     // With several failures the lowest exit code wins, and safety has the lowest.
-    let class = if history.unsafe_at.is_some() { Some(Class::Safety) } else { report.class };
+    let class = if history.first_unexpected.is_some() { Some(Class::Safety) } else { report.class };
     let min_acks = plan.min_acks(scenario.min_acks);
     let inconclusive = inconclusive(&evidence, (history.acks, min_acks), &mut undecided);
     let verdict = match (class, inconclusive) {
@@ -44,9 +44,10 @@ pub(super) fn judge(
         (None, None) if shown.iter().all(|s| s.holds) => Verdict::Shown,
         (None, None) => Verdict::NotShown,
     };
-    let seen = world.env.faults.recorded_moments();
-    let moments =
-        seen.map(|(at, host, word)| (at, world.env.hosts[host].name().to_string(), word)).collect();
+    let recorded = world.env.faults.recorded_disk_events();
+    let moments = recorded
+        .map(|(at, host, word)| (at, world.env.hosts[host].name().to_string(), word))
+        .collect();
     let sometimes = history.watches.iter().filter(|w| w.claim == Property::Sometimes);
     let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count())).collect();
     let polls = world.env.stats.totals().polls;
@@ -63,25 +64,25 @@ pub(super) fn judge(
         load_ns,
         events: world.env.digest.entries(),
         polls,
-        poll_tax_ppm: tax(polls, virtual_ns),
-        measures,
+        poll_tax_ppm: poll_overhead_ppm(polls, virtual_ns),
+        measures: metrics,
         sometimes,
-        faults: ledger::tally(&plan, &report, &world),
-        idle: ledger::idle(&plan, branched, (&world, &history, &report)),
+        faults: fault_effects::tally(&plan, &report, &world),
+        idle: fault_effects::ineffective_faults(&plan, branched, (&world, &history, &report)),
         watched: history.claims(),
         excused: history.excused(),
         shown,
         drawn: plan.drawn,
         fired: report.fired.into_iter().map(|(_, fired)| fired).collect(),
         violations: history.violations(),
-        asked: history.asked,
+        asked: history.invoked_ops,
         undecided,
         charged: world.env.stats.priced_work(),
         trace: history.trace,
         moments,
         reached_at: history.reached_at,
         entries: world.env.digest.take_entries(),
-        sight: report.sight,
+        sight: report.snapshot,
     };
     Ok(Examined { outcome, evidence })
 }
@@ -123,14 +124,14 @@ fn evidence(
         Selector::Named(names) => names.iter().any(|name| name == "leader"),
         other => *other == Selector::Leader,
     };
-    if let Some(line) = plan.drawn.iter().find(|line| wants_leader(&line.on))
+    if let Some(fault) = plan.drawn.iter().find(|fault| wants_leader(&fault.on))
         && !history.had_leader
     {
         let node = &scenario.cluster.node.0;
         evidence.gaps.push(format!(
             "the fault `{}` targets the leader, but no `{node}` node ever reported that role; \
              name a host (`on = \"n1\"`) or use `on = \"one\"`",
-            line.kind
+            fault.kind
         ));
     }
     let watched = history.claims();
@@ -140,27 +141,27 @@ fn evidence(
     }
     // A run that was stopped early or whose workload was shrunk is not expected to cover
     // everything. Neither is a scenario with `min_acks = 0`.
-    let is_whole = plan.is_whole() && scenario.min_acks > 0;
-    if !is_whole || !report.completed {
+    let expects_coverage = plan.is_whole() && scenario.min_acks > 0;
+    if !expects_coverage || !report.completed {
         evidence.gaps.clear();
     }
     evidence.mistake = evidence.mistake.filter(|mistake| match mistake.kind {
         MistakeKind::ClientOutput => true,
-        MistakeKind::Setup => is_whole && (report.completed || report.class.is_some()),
+        MistakeKind::Setup => expects_coverage && (report.completed || report.class.is_some()),
         MistakeKind::NoReadBack => report.completed,
     });
     evidence
 }
 
 /// Returns the metrics of the checks, followed by the simulator's own counters.
-fn measured(world: &World, history: &History) -> Vec<Measure> {
-    let mut measures = history.measures.clone();
-    if measures.is_empty() {
+fn collect_metrics(world: &World, history: &History) -> Vec<Measure> {
+    let mut metrics = history.metrics.clone();
+    if metrics.is_empty() {
         let view = View { world, roles: &history.roles };
-        measures = history.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        metrics = history.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
     }
     for excused in history.watches.iter().filter_map(|w| w.check.excused()) {
-        measures.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
+        metrics.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
     }
     let totals = world.env.stats.totals();
     for (name, value, unit) in [
@@ -170,26 +171,26 @@ fn measured(world: &World, history: &History) -> Vec<Measure> {
         ("nodes_excused", totals.nodes_excused, Unit::Count),
         ("nodes_refused", totals.nodes_refused, Unit::Count),
     ] {
-        measures.push(Measure { name, value, unit });
+        metrics.push(Measure { name, value, unit });
     }
-    measures
+    metrics
 }
 
-fn symptoms(
+fn evaluate_symptoms(
     scenario: &Scenario,
     plan: &Plan,
     history: &History,
-    measures: &[Measure],
-) -> Result<Vec<SymptomSeen>, String> {
+    metrics: &[Measure],
+) -> Result<Vec<SymptomResult>, String> {
     let Some(shows) = &scenario.shows else { return Ok(Vec::new()) };
-    let seen = |(text, symptom): &(String, Symptom)| {
+    let evaluate = |(text, symptom): &(String, Symptom)| {
         let (value, holds) = match symptom {
             Symptom::Violates(check) => {
                 let violated = history.violations.iter().any(|v| v.check == *check);
                 (if violated { "violated" } else { "holds" }.to_string(), violated)
             }
             Symptom::Measured { name, compare, value } => {
-                match measures.iter().find(|m| m.name == name) {
+                match metrics.iter().find(|m| m.name == name) {
                     Some(m) => {
                         let holds = Symptom::holds(*compare, value, m);
                         (show(m), holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?)
@@ -200,13 +201,13 @@ fn symptoms(
                         ("not measured".to_string(), false)
                     }
                     None => {
-                        let unknown = unknown("metric", name, measures.iter().map(|m| m.name));
+                        let unknown = unknown("metric", name, metrics.iter().map(|m| m.name));
                         return Err(format!("shows.symptoms: `{text}`: {unknown}"));
                     }
                 }
             }
         };
-        Ok(SymptomSeen { symptom: text.clone(), value, holds })
+        Ok(SymptomResult { symptom: text.clone(), value, holds })
     };
-    shows.symptoms.iter().map(seen).collect()
+    shows.symptoms.iter().map(evaluate).collect()
 }

@@ -6,20 +6,20 @@
 
 use host::settings::{Field, Settings};
 
-use super::storm::{SwarmHead, ToleranceHead};
+use super::fault_limits::{SwarmHead, ToleranceHead};
 use super::{Budget, CheckHead, Cluster, Head, Incident, Limits, ShowsHead, settings};
 use crate::plan::FaultHead;
 
 /// A table's name and its keys.
 pub type Table = (&'static str, Vec<Field>);
 
-fn keys(own: Vec<Field>, more: &[(&'static str, &'static str, &'static str)]) -> Vec<Field> {
-    let one = |(name, kind, about): &(&'static str, &'static str, &'static str)| {
+fn keys(declared: Vec<Field>, extra: &[(&'static str, &'static str, &'static str)]) -> Vec<Field> {
+    let to_field = |(name, kind, about): &(&'static str, &'static str, &'static str)| {
         let default = "";
         let allowed = "";
         Field { name, about, kind, default, allowed }
     };
-    own.into_iter().chain(more.iter().map(one)).collect()
+    declared.into_iter().chain(extra.iter().map(to_field)).collect()
 }
 
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.

@@ -50,9 +50,9 @@ pub(super) fn check_settings(values: &[Effective]) -> CheckSettings {
     let text = |key| setting(values, key).map(|Text(text)| text).filter(|t| !t.is_empty());
     let model = text("check.model");
     let consistency = text("check.consistency");
-    let is_promise =
+    let is_node_default =
         |value: &Effective| value.key == "check.always" && value.origin.starts_with("default");
-    let is_default = consistency.is_none() && values.iter().any(is_promise);
+    let is_default = consistency.is_none() && values.iter().any(is_node_default);
     CheckSettings { model, consistency, final_fault, is_default }
 }
 

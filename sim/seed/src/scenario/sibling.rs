@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use super::Scenario;
 
 /// Keys and key prefixes that describe or judge a scenario but do not affect its runs.
-const ABOUT: [&str; 7] = ["title", "about", "like", "shows.", "measure.", "ci.", "check."];
+const DESCRIPTIVE_KEYS: [&str; 7] =
+    ["title", "about", "like", "shows.", "measure.", "ci.", "check."];
 
 /// A key in which two scenarios differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,12 +31,14 @@ pub fn differences(a: &Scenario, b: &Scenario) -> Vec<Difference> {
     };
     let here = values(a);
     let there = values(b);
-    let machine = here.get("profile") != there.get("profile");
-    let about =
-        |key: &str| ABOUT.iter().any(|a| key == *a || (a.ends_with('.') && key.starts_with(a)));
-    let aside = |key: &str| about(key) || (machine && key.starts_with("profile."));
+    let profiles_differ = here.get("profile") != there.get("profile");
+    let is_descriptive = |key: &str| {
+        DESCRIPTIVE_KEYS.iter().any(|a| key == *a || (a.ends_with('.') && key.starts_with(a)))
+    };
+    let is_ignored =
+        |key: &str| is_descriptive(key) || (profiles_differ && key.starts_with("profile."));
     let mut keys: Vec<&String> =
-        here.keys().chain(there.keys()).filter(|key| !aside(key)).collect();
+        here.keys().chain(there.keys()).filter(|key| !is_ignored(key)).collect();
     keys.sort();
     keys.dedup();
     keys.retain(|key| here.get(*key) != there.get(*key));

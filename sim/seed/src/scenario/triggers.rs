@@ -15,18 +15,20 @@ pub(super) fn check(
     when: &WhenSpec,
 ) {
     let (WhenSpec::Event { word, .. }, Some(node)) = (when, registry.node(node)) else { return };
-    let lists = |events: &[&[&str]]| events.concat().contains(&word.as_str());
+    let contains_event = |events: &[&[&str]]| events.concat().contains(&word.as_str());
     let kinds =
         r.effective.iter().filter(|e| e.key.starts_with("workload.") && e.key.ends_with(".kind"));
     let mut workloads = kinds.filter_map(|kind| registry.workload(&kind.value));
-    if lists(node.events)
+    if contains_event(node.events)
         || simulator_events().any(|event| event == word)
-        || workloads.any(|workload| lists(workload.events))
+        || workloads.any(|workload| contains_event(workload.events))
     {
         return;
     }
     // An unknown event is reported where the trigger is parsed.
-    let Some(other) = registry.nodes.iter().find(|other| lists(other.events)) else { return };
+    let Some(other) = registry.nodes.iter().find(|other| contains_event(other.events)) else {
+        return;
+    };
     let events = node.events.concat().join(", ");
     let text = format!(
         "this fault can never fire: `{word}` is an event of `{}` nodes; `{}` nodes record: {}",

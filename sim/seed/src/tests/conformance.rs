@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::conformance::{Bench, BoxFuture, CASES, Case, Way};
+use host::conformance::{Bench, BoxFuture, CASES, Case, PartitionableLink};
 use host::{Addr, Host};
 
-use super::{act, outcome, reboot, registry, waits};
+use super::{idle_scenario, outcome, reboot, registry, with_world};
 use crate::shared::Plugin;
 
 type Hosts = Arc<Mutex<BTreeMap<String, Host>>>;
@@ -18,7 +18,7 @@ struct SimBench {
 }
 
 impl SimBench {
-    fn number(name: &str) -> usize {
+    fn host_index(name: &str) -> usize {
         if name == "n1" { 0 } else { 1 }
     }
 }
@@ -41,7 +41,7 @@ impl Bench for SimBench {
         let hosts = self.hosts.clone();
         Box::pin(async move {
             hosts.lock().unwrap().remove(&name);
-            act(|world| reboot(world, Self::number(&name)));
+            with_world(|world| reboot(world, Self::host_index(&name)));
             let clock = hosts.lock().unwrap()["n1"].clock();
             loop {
                 if let Some(host) = hosts.lock().unwrap().get(&name) {
@@ -52,8 +52,8 @@ impl Bench for SimBench {
         })
     }
 
-    fn way(&self, port: u16) -> Option<Arc<dyn Way>> {
-        Some(Arc::new(SimWay(self.addr("n2", port))))
+    fn way(&self, port: u16) -> Option<Arc<dyn PartitionableLink>> {
+        Some(Arc::new(SimLink(self.addr("n2", port))))
     }
 
     /// Virtual time is precise, so the slack is small enough to detect madsim's 1 ms minimum sleep.
@@ -62,22 +62,22 @@ impl Bench for SimBench {
     }
 
     fn ask_stop(&self, name: &str) {
-        act(|world| world.env.request_stop(Self::number(name), 0));
+        with_world(|world| world.env.request_stop(Self::host_index(name), 0));
     }
 }
 
 /// The link between the two hosts. Partitioning it affects all ports.
-struct SimWay(Addr);
+struct SimLink(Addr);
 
-impl Way for SimWay {
+impl PartitionableLink for SimLink {
     fn addr(&self) -> Addr {
         self.0.clone()
     }
 
     fn cut(&self, cut: bool) {
-        act(|w| {
+        with_world(|w| {
             if cut {
-                w.network.cut(&mut w.env, (0, 1), 0)
+                w.network.partition(&mut w.env, (0, 1), 0)
             } else {
                 w.network.heal(&mut w.env, (0, 1), 0)
             }
@@ -86,12 +86,12 @@ impl Way for SimWay {
 }
 
 fn check(case: &'static Case, seed: u64) -> Result<(), String> {
-    let answer: Arc<Mutex<Option<Result<(), String>>>> = Arc::default();
+    let result: Arc<Mutex<Option<Result<(), String>>>> = Arc::default();
     let hosts: Hosts = Arc::default();
-    let told = answer.clone();
+    let result_slot = result.clone();
     let node = move |host: Host, _| {
         let hosts = hosts.clone();
-        let told = told.clone();
+        let result_slot = result_slot.clone();
         async move {
             madsim::plugin::simulator::<Plugin>()
                 .shared
@@ -108,14 +108,14 @@ fn check(case: &'static Case, seed: u64) -> Result<(), String> {
                 }
                 let bench = Arc::new(SimBench { hosts: hosts.clone() });
                 host.thread("main").spawn("case", async move {
-                    *told.lock().unwrap() = Some(case.run(bench).await);
+                    *result_slot.lock().unwrap() = Some(case.run(bench).await);
                 });
             }
             std::future::pending::<std::io::Result<()>>().await
         }
     };
-    let outcome = outcome(registry(node), &waits("120s", 2), seed);
-    answer
+    let outcome = outcome(registry(node), &idle_scenario("120s", 2), seed);
+    result
         .lock()
         .unwrap()
         .take()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host::{Host, Work};
 
-use super::{act, told};
+use super::{collect_reports, with_world};
 use crate::world::World;
 
 const SHARED: &str = "[cores]\nvalue = \"1\"\n[processors]\nvalue = \"shared\"\nabout = \"a\"\n\
@@ -14,52 +14,56 @@ const BEGIN_NS: u64 = 100_000_000;
 /// Starts 20 ms of CPU work on two hosts simultaneously, and returns each host's name and
 /// completion time in ms. Another thread on the first host applies `after_5` to the world after 5
 /// ms and `after_50` after 50 ms.
-fn done(constants: &str, after_5: fn(&mut World), after_50: fn(&mut World)) -> Vec<(String, u64)> {
-    let node = move |host: Host, told: super::Told<(String, u64)>| async move {
+fn completion_times(
+    constants: &str,
+    after_5: fn(&mut World),
+    after_50: fn(&mut World),
+) -> Vec<(String, u64)> {
+    let node = move |host: Host, reports: super::Reports<(String, u64)>| async move {
         let clock = host.clock();
         let sleep_until = |ns: u64| {
-            let left = ns.saturating_sub(act(|world| world.now()));
-            clock.sleep(Duration::from_nanos(left))
+            let remaining = ns.saturating_sub(with_world(|world| world.now()));
+            clock.sleep(Duration::from_nanos(remaining))
         };
         sleep_until(BEGIN_NS).await;
         let thread = host.thread("works");
         let name = host.name().to_string();
-        let own = thread.clone();
+        let worker = thread.clone();
         drop(thread.spawn("works", async move {
-            own.run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
-            let took = act(|world| world.now()) - BEGIN_NS;
-            told.lock().unwrap().push((name, took / 1_000_000));
+            worker.run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
+            let took = with_world(|world| world.now()) - BEGIN_NS;
+            reports.lock().unwrap().push((name, took / 1_000_000));
         }));
         if host.name() == "n1" {
             sleep_until(BEGIN_NS + 5_000_000).await;
-            act(after_5);
+            with_world(after_5);
             sleep_until(BEGIN_NS + 50_000_000).await;
-            act(after_50);
+            with_world(after_50);
         }
         std::future::pending().await
     };
-    let mut all = told(("500ms", 2, 1, constants), node);
+    let mut all = collect_reports(("500ms", 2, 1, constants), node);
     all.sort();
     all
 }
 
 #[test]
 fn hosts_compete_for_cores_only_when_shared() {
-    let own = done("", |_| (), |_| ());
-    assert!(own.len() == 2 && own.iter().all(|(_, ms)| *ms <= 21), "{own:?}");
-    let shared = done(SHARED, |_| (), |_| ());
+    let dedicated = completion_times("", |_| (), |_| ());
+    assert!(dedicated.len() == 2 && dedicated.iter().all(|(_, ms)| *ms <= 21), "{dedicated:?}");
+    let shared = completion_times(SHARED, |_| (), |_| ());
     assert!(shared.len() == 2 && shared.iter().all(|(_, ms)| (35..=41).contains(ms)), "{shared:?}");
 }
 
 #[test]
 fn paused_host_frees_shared_cores_and_resumes_later() {
-    let both = done(SHARED, |world| world.pause(1, 0), |world| world.resume(1));
+    let both = completion_times(SHARED, |world| world.pause(1, 0), |world| world.resume(1));
     assert!(both[0].1 <= 26 && (60..=72).contains(&both[1].1), "{both:?}");
 }
 
 #[test]
 fn crashed_host_frees_shared_cores() {
-    let mut one = done(
+    let mut one = completion_times(
         SHARED,
         |world| {
             world.crash(1);

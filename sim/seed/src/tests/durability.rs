@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use host::{Class, Host, OpenMode};
 
-use super::{act, told};
+use super::{collect_reports, with_world};
 
 const WAL: Class = Class("wal");
 const SYNCED: u64 = 10_000;
 const UNSYNCED: u64 = 6_000;
 
 /// Restarts the host after a power loss or, if `power_loss` is false, after a process crash.
-fn reboot(power: bool) {
-    act(|world| {
-        if power {
+fn reboot(power_loss: bool) {
+    with_world(|world| {
+        if power_loss {
             let mut rng = world.env.draws.stream("test", 0, 0);
             world.power_loss(0, &mut rng, None, None);
         } else {
@@ -37,12 +37,12 @@ async fn write(host: &Host) -> std::io::Result<()> {
 }
 
 /// Returns the length of the file `kept`, and whether the file `nameless` exists, after the reboot.
-fn after(power: bool, seed: u64) -> (u64, bool) {
-    let found = told(("2s", 1, seed, ""), move |host: Host, told| async move {
+fn state_after_reboot(power_loss: bool, seed: u64) -> (u64, bool) {
+    let found = collect_reports(("2s", 1, seed, ""), move |host: Host, reports| async move {
         let names = host.disk().list("").await?;
         if names.is_empty() {
             write(&host).await?;
-            reboot(power);
+            reboot(power_loss);
         } else {
             let file = host.disk().open("kept", OpenMode::Existing).await?;
             let len = file.len().await?;
@@ -53,7 +53,7 @@ fn after(power: bool, seed: u64) -> (u64, bool) {
                 "only written data may appear"
             );
             let nameless = names.iter().any(|n| n == "nameless");
-            told.lock().unwrap().push((len, nameless));
+            reports.lock().unwrap().push((len, nameless));
         }
         host.clock().sleep(Duration::from_secs(3600)).await;
         Ok(())
@@ -63,12 +63,12 @@ fn after(power: bool, seed: u64) -> (u64, bool) {
 
 #[test]
 fn process_crash_loses_no_data() {
-    assert_eq!(after(false, 0), (SYNCED + UNSYNCED, true));
+    assert_eq!(state_after_reboot(false, 0), (SYNCED + UNSYNCED, true));
 }
 
 #[test]
 fn power_loss_keeps_fsynced_data_and_a_prefix_of_the_rest() {
-    let all: Vec<(u64, bool)> = (0..40).map(|seed| after(true, seed)).collect();
+    let all: Vec<(u64, bool)> = (0..40).map(|seed| state_after_reboot(true, seed)).collect();
     assert!(all.iter().all(|(len, _)| (SYNCED..=SYNCED + UNSYNCED).contains(len)), "{all:?}");
     assert!(all.iter().any(|(len, _)| *len == SYNCED), "some seeds lose all unsynced data");
     let torn = |len: u64| len > SYNCED && len < SYNCED + UNSYNCED;
@@ -80,9 +80,9 @@ fn power_loss_keeps_fsynced_data_and_a_prefix_of_the_rest() {
 }
 
 /// Leaves a value in memory for the next boot when it is dropped.
-struct Leaves(Host);
+struct LeaveOnDrop(Host);
 
-impl Drop for Leaves {
+impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
         self.0.leave("a word");
     }
@@ -90,20 +90,20 @@ impl Drop for Leaves {
 
 #[test]
 fn inherited_memory_survives_a_crash_but_not_a_power_loss() {
-    for power in [false, true] {
-        let found = told(("2s", 1, 0, ""), move |host: Host, told| async move {
+    for power_loss in [false, true] {
+        let found = collect_reports(("2s", 1, 0, ""), move |host: Host, reports| async move {
             let boots = {
-                let mut told = told.lock().unwrap();
-                told.push(host.inherit::<&'static str>());
-                told.len()
+                let mut reports = reports.lock().unwrap();
+                reports.push(host.inherit::<&'static str>());
+                reports.len()
             };
-            let _leaves = Leaves(host.clone());
+            let _leaves = LeaveOnDrop(host.clone());
             if boots == 1 {
-                reboot(power);
+                reboot(power_loss);
             }
             host.clock().sleep(Duration::from_secs(3600)).await;
             Ok(())
         });
-        assert_eq!(found, [None, (!power).then_some("a word")], "{power}");
+        assert_eq!(found, [None, (!power_loss).then_some("a word")], "{power_loss}");
     }
 }

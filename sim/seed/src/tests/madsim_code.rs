@@ -8,14 +8,16 @@ use host::{Host, Work};
 use madsim::task::{spawn, yield_now};
 use madsim::time::{interval, sleep, timeout};
 
-use super::{Told, act, outcome, reboot, registry, scenario, told, waits};
+use super::{
+    Reports, collect_reports, idle_scenario, outcome, reboot, registry, scenario, with_world,
+};
 use crate::outcome::{Class, Outcome};
 use crate::run::{Options, leak, run};
 
 const MS: Duration = Duration::from_millis(1);
 
 fn world_now() -> Duration {
-    Duration::from_nanos(act(|world| world.now()))
+    Duration::from_nanos(with_world(|world| world.now()))
 }
 
 /// Runs `node` on two hosts, with a client that waits forever.
@@ -24,31 +26,31 @@ where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
     let registry = leak(registry(move |host, _| node(host)));
-    run(&scenario(registry, &waits("2s", 2)), registry, &Options::seed(1))
+    run(&scenario(registry, &idle_scenario("2s", 2)), registry, &Options::seed(1))
 }
 
 /// Reports every 10 ms from a madsim task.
-fn tick(name: String, told: Told<(String, Duration)>) {
+fn tick(name: String, reports: Reports<(String, Duration)>) {
     spawn(async move {
         let mut ticks = interval(10 * MS);
         loop {
             ticks.tick().await;
-            told.lock().unwrap().push((name.clone(), world_now()));
+            reports.lock().unwrap().push((name.clone(), world_now()));
         }
     });
 }
 
 /// Counts the reports from `name` between two times in milliseconds.
 fn count(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
-    ticks.iter().filter(|(of, at)| of == name && (from * MS..to * MS).contains(at)).count()
+    ticks.iter().filter(|(source, at)| source == name && (from * MS..to * MS).contains(at)).count()
 }
 
 #[test]
 fn sleep_follows_madsim_rules_and_clocks_agree() {
     for spawned in [false, true] {
-        let slept = told(("1s", 2, 0, ""), move |host, told| async move {
+        let slept = collect_reports(("1s", 2, 0, ""), move |host, reports| async move {
             let sleeper = async move {
-                for asked in [5 * MS, Duration::ZERO, 300 * MS] {
+                for requested in [5 * MS, Duration::ZERO, 300 * MS] {
                     // Keeps the engine busy, so that the executor has other timers close by.
                     let busy = async {
                         loop {
@@ -56,8 +58,12 @@ fn sleep_follows_madsim_rules_and_clocks_agree() {
                         }
                     };
                     let before = (Instant::now(), world_now());
-                    assert!(timeout(asked, busy).await.is_err());
-                    told.lock().unwrap().push((asked, before.0.elapsed(), world_now() - before.1));
+                    assert!(timeout(requested, busy).await.is_err());
+                    reports.lock().unwrap().push((
+                        requested,
+                        before.0.elapsed(),
+                        world_now() - before.1,
+                    ));
                 }
             };
             if spawned {
@@ -68,24 +74,24 @@ fn sleep_follows_madsim_rules_and_clocks_agree() {
             pending().await
         });
         assert_eq!(slept.len(), 6);
-        for (number, (asked, by_madsim, by_world)) in slept.into_iter().enumerate() {
+        for (number, (requested, by_madsim, by_world)) in slept.into_iter().enumerate() {
             assert_eq!(by_madsim, by_world);
-            let late = by_world.checked_sub(asked.max(MS)).expect("never early");
+            let late = by_world.checked_sub(requested.max(MS)).expect("never early");
             let allowed = if number == 0 && !spawned { MS } else { Duration::from_micros(2) };
-            assert!(late < allowed, "sleep {number} of {asked:?} was {late:?} late");
+            assert!(late < allowed, "sleep {number} of {requested:?} was {late:?} late");
         }
     }
 }
 
 #[test]
 fn pausing_a_host_pauses_only_its_tasks() {
-    let ticks = told(("1s", 2, 0, ""), |host, told| async move {
-        tick(host.name().to_string(), told);
+    let ticks = collect_reports(("1s", 2, 0, ""), |host, reports| async move {
+        tick(host.name().to_string(), reports);
         if host.name() == "n1" {
             host.clock().sleep(300 * MS).await;
-            act(|world| world.pause(1, 0));
+            with_world(|world| world.pause(1, 0));
             host.clock().sleep(300 * MS).await;
-            act(|world| world.resume(1));
+            with_world(|world| world.resume(1));
         }
         pending().await
     });
@@ -94,7 +100,7 @@ fn pausing_a_host_pauses_only_its_tasks() {
 }
 
 /// Starts a ticker when it is dropped.
-struct SpawnOnDrop(Told<(String, Duration)>);
+struct SpawnOnDrop(Reports<(String, Duration)>);
 
 impl Drop for SpawnOnDrop {
     fn drop(&mut self) {
@@ -105,12 +111,12 @@ impl Drop for SpawnOnDrop {
 #[test]
 fn crash_kills_tasks_even_on_a_paused_host() {
     for (seed, paused) in (0..8).map(|seed| (seed, seed % 2 == 0)) {
-        let ticks = told(("1s", 2, seed, ""), move |host, told| async move {
-            let boot = act(|world| world.env.hosts[1].boot());
+        let ticks = collect_reports(("1s", 2, seed, ""), move |host, reports| async move {
+            let boot = with_world(|world| world.env.hosts[1].boot());
             if host.name() == "n2" {
-                let in_task = SpawnOnDrop(told.clone());
-                let _in_root = SpawnOnDrop(told.clone());
-                tick(format!("boot {boot}"), told);
+                let in_task = SpawnOnDrop(reports.clone());
+                let _in_root = SpawnOnDrop(reports.clone());
+                tick(format!("boot {boot}"), reports);
                 spawn(async move {
                     let _in_task = in_task;
                     sleep(320 * MS).await;
@@ -119,9 +125,9 @@ fn crash_kills_tasks_even_on_a_paused_host() {
                 return pending().await;
             }
             host.clock().sleep(300 * MS).await;
-            act(|world| paused.then(|| world.pause(1, 0)));
+            with_world(|world| paused.then(|| world.pause(1, 0)));
             host.clock().sleep(100 * MS).await;
-            act(|world| reboot(world, 1));
+            with_world(|world| reboot(world, 1));
             pending().await
         });
         assert_eq!(count(&ticks, "boot 1", (50, 250)), 20);
@@ -133,9 +139,9 @@ fn crash_kills_tasks_even_on_a_paused_host() {
 
 #[test]
 fn no_task_outlives_its_run() {
-    let guards = told(("10ms", 2, 0, ""), |_, told| async move {
+    let guards = collect_reports(("10ms", 2, 0, ""), |_, reports| async move {
         let guard = std::sync::Arc::new(());
-        told.lock().unwrap().push(std::sync::Arc::downgrade(&guard));
+        reports.lock().unwrap().push(std::sync::Arc::downgrade(&guard));
         spawn(async move {
             let _guard = guard;
             sleep(Duration::from_secs(3600)).await;
@@ -218,7 +224,8 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
         let registry = leak(registry(move |host, _| async move {
             if spawned { spawn(call(host, api)).await? } else { call(host, api).await }
         }));
-        let error = run(&scenario(registry, &waits("2s", 2)), registry, &Options::seed(1)).err();
+        let error =
+            run(&scenario(registry, &idle_scenario("2s", 2)), registry, &Options::seed(1)).err();
         let error = error.unwrap_or_else(|| panic!("{api} did not cause an error"));
         assert!(error.contains(api) && error.contains("not supported"), "{api}: {error}");
     }
@@ -227,13 +234,13 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
 #[test]
 fn seed_determines_random_numbers_task_order_and_select() {
     let choices = |seed| {
-        told(("10ms", 3, seed, ""), |_, told: Told<(u64, bool)>| async move {
+        collect_reports(("10ms", 3, seed, ""), |_, reports: Reports<(u64, bool)>| async move {
             for _ in 0..10 {
-                let told = told.clone();
+                let reports = reports.clone();
                 spawn(async move {
                     let first =
                         tokio_real::select! { () = async {} => true, () = async {} => false };
-                    told.lock().unwrap().push((madsim::rand::random(), first));
+                    reports.lock().unwrap().push((madsim::rand::random(), first));
                 });
             }
             pending().await
@@ -256,7 +263,7 @@ fn using_madsim_rng_does_not_change_the_schedule() {
                 host.disk().sync_dir().await?;
             }
         };
-        outcome(registry(node), &waits("1s", 3), 5).digest
+        outcome(registry(node), &idle_scenario("1s", 3), 5).digest
     };
     assert_eq!(digest(0), digest(3));
 }

@@ -5,9 +5,9 @@ mod conformance;
 mod cores;
 mod durability;
 mod madsim_code;
+mod overlapping_faults;
 mod plans;
 mod resets;
-mod strain;
 mod threads;
 mod timers;
 mod verdicts;
@@ -29,11 +29,11 @@ use crate::world::World;
 /// A workload whose one client performs a single dummy operation and then finishes or waits
 /// forever.
 #[derive(Clone, Copy)]
-struct Idle {
-    ends: bool,
+struct IdleWorkload {
+    finishes: bool,
 }
 
-impl Workload for Idle {
+impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
@@ -42,12 +42,12 @@ impl Workload for Idle {
     }
 }
 
-impl Load for Idle {
+impl Load for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.invoked(0, "nothing", "k", 0);
             client.returned(0, crate::event::OpEnd::Ok, 1, 0);
-            if !self.ends {
+            if !self.finishes {
                 std::future::pending::<()>().await;
             }
         })
@@ -74,25 +74,25 @@ where
             run,
         )],
         workloads: vec![
-            workload("idle", "Ends at once.", |_: NoParams| Ok(Idle { ends: true })),
-            workload("waits", "Never ends.", |_: NoParams| Ok(Idle { ends: false })),
+            workload("idle", "Ends at once.", |_: NoParams| Ok(IdleWorkload { finishes: true })),
+            workload("waits", "Never ends.", |_: NoParams| Ok(IdleWorkload { finishes: false })),
         ],
         ..Registry::default()
     }
 }
 
 fn scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
-    on_machine(registry, text, "")
+    scenario_with_constants(registry, text, "")
 }
 
 /// Parses a scenario whose profile is overridden by the TOML in `constants`.
-fn on_machine(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
+fn scenario_with_constants(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
     let text = format!("title = \"t\"\nprofile = \"p\"\n{text}");
     let mut doc = Doc::parse("test.toml", &text, "").unwrap();
     let price = "[cost.conformance_hold.base]\nvalue = \"20ms\"\nabout = \"a\"\norigin = \"o\"\n\
                  fitted_on = []\n";
-    let machine = include_str!("../../../profiles/dotnet_container.toml");
-    doc.merge(Doc::parse("dotnet_container.toml", machine, "profile").unwrap());
+    let profile = include_str!("../../../profiles/dotnet_container.toml");
+    doc.merge(Doc::parse("dotnet_container.toml", profile, "profile").unwrap());
     doc.merge(Doc::parse("here.toml", constants, "profile").unwrap());
     doc.merge(Doc::parse("p.toml", price, "profile").unwrap());
     Arc::new(Scenario::read("test", &doc, registry).unwrap_or_else(|p| panic!("{p:?}")))
@@ -105,27 +105,27 @@ fn outcome(registry: Registry, text: &str, seed: u64) -> Outcome {
 }
 
 /// The values that nodes report to their test.
-type Told<T> = Arc<Mutex<Vec<T>>>;
+type Reports<T> = Arc<Mutex<Vec<T>>>;
 
 /// Runs `node` on `hosts` hosts under an idle workload, and returns the values that it reported in
 /// all boots. `constants` overrides parts of the profile.
-fn told<T, F>(
+fn collect_reports<T, F>(
     (duration, hosts, seed, constants): (&str, u64, u64, &str),
-    node: impl Fn(Host, Told<T>) -> F + Clone + Send + Sync + 'static,
+    node: impl Fn(Host, Reports<T>) -> F + Clone + Send + Sync + 'static,
 ) -> Vec<T>
 where
     T: Send + 'static,
     F: Future<Output = std::io::Result<()>> + Send + 'static,
 {
-    let told = Told::default();
-    let tells = told.clone();
-    let registry = leak(registry(move |host, _| node(host, tells.clone())));
-    let scenario = on_machine(registry, &waits(duration, hosts), constants);
+    let reports = Reports::default();
+    let node_reports = reports.clone();
+    let registry = leak(registry(move |host, _| node(host, node_reports.clone())));
+    let scenario = scenario_with_constants(registry, &idle_scenario(duration, hosts), constants);
     run(&scenario, registry, &Options::seed(seed)).unwrap();
-    std::mem::take(&mut *told.lock().unwrap())
+    std::mem::take(&mut *reports.lock().unwrap())
 }
 
-fn waits(duration: &str, hosts: u64) -> String {
+fn idle_scenario(duration: &str, hosts: u64) -> String {
     format!(
         "duration = \"{duration}\"\nsettle = \"1ms\"\n[cluster]\nnode = \"subject\"\nhosts = {hosts}\n\
          [[workload]]\nkind = \"waits\"\n"
@@ -133,12 +133,12 @@ fn waits(duration: &str, hosts: u64) -> String {
 }
 
 /// Runs a closure on the world from within a node, and wakes the engine.
-fn act<T>(act: impl FnOnce(&mut World) -> T) -> T {
+fn with_world<T>(action: impl FnOnce(&mut World) -> T) -> T {
     let shared = *madsim::plugin::simulator::<Plugin>().shared;
     let mut world = shared.world();
-    let done = act(&mut world);
+    let result = action(&mut world);
     world.env.scheduler.wake_engine();
-    done
+    result
 }
 
 /// Crashes a host's process and restarts it.

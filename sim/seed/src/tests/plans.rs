@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::Event;
 use host::unit::Ratio;
 
-use super::{registry, scenario, waits};
+use super::{idle_scenario, registry, scenario};
 use crate::event::KernelEvent;
 use crate::fault::{Control, Fault};
 use crate::outcome::{Class, Why};
@@ -17,19 +17,19 @@ use crate::run::{Options, leak, run};
 
 /// A test fault: a process crash, a power loss with torn writes, or a disk wipe (which
 /// `[tolerates]` must allow).
-enum Harm {
+enum TestFault {
     Crash,
     Tear,
     Wipe,
 }
 
-impl Fault for Harm {
+impl Fault for TestFault {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
         for host in hosts {
             match self {
-                Harm::Crash => control.crash(*host),
-                Harm::Wipe => drop(control.wipe_disk(*host)),
-                Harm::Tear => control.torn_power_loss(*host, 512, Ratio(0), Ratio(0)),
+                TestFault::Crash => control.crash(*host),
+                TestFault::Wipe => drop(control.wipe_disk(*host)),
+                TestFault::Tear => control.torn_power_loss(*host, 512, Ratio(0), Ratio(0)),
             }
         }
         String::new()
@@ -38,125 +38,130 @@ impl Fault for Harm {
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
         for host in hosts {
             match self {
-                Harm::Wipe => control.unwipe(*host),
-                Harm::Crash | Harm::Tear => control.boot(*host),
+                TestFault::Wipe => control.unwipe(*host),
+                TestFault::Crash | TestFault::Tear => control.boot(*host),
             }
         }
     }
 }
 
-fn vocabulary() -> Registry {
+fn test_registry() -> Registry {
     let node = |host: host::Host, _| async move {
         loop {
             host.clock().sleep(Duration::from_millis(100)).await;
         }
     };
     let faults = vec![
-        fault("crash", "For tests.", |_: NoParams| Harm::Crash),
-        fault("wipe", "For tests.", |_: NoParams| Harm::Wipe),
-        fault("tear", "For tests.", |_: NoParams| Harm::Tear),
+        fault("crash", "For tests.", |_: NoParams| TestFault::Crash),
+        fault("wipe", "For tests.", |_: NoParams| TestFault::Wipe),
+        fault("tear", "For tests.", |_: NoParams| TestFault::Tear),
     ];
     Registry { faults, ..registry(node) }
 }
 
 /// Returns a scenario with three hosts, one second of load and the given faults.
-fn text(faults: &[&str]) -> String {
-    waits("1s", 3) + &faults.concat()
+fn scenario_text(faults: &[&str]) -> String {
+    idle_scenario("1s", 3) + &faults.concat()
 }
 
-fn one(kind: &str, rest: &str) -> String {
+fn fault_entry(kind: &str, rest: &str) -> String {
     format!("[[fault]]\nkind = \"{kind}\"\n{rest}\n")
 }
 
 #[test]
 fn ineffective_fault_reports_its_reason() {
-    let registry = leak(vocabulary());
-    let idle = |faults: &[String]| {
-        let scenario = scenario(registry, &text(&[&faults.concat()]));
+    let registry = leak(test_registry());
+    let ineffective = |faults: &[String]| {
+        let scenario = scenario(registry, &scenario_text(&[&faults.concat()]));
         let outcome = run(&scenario, registry, &Options::seed(5)).unwrap();
-        let told = outcome.idle.iter().map(|idle| (idle.kind.clone(), idle.why, idle.text.clone()));
-        told.collect::<Vec<_>>()
+        let reason = outcome.idle.iter().map(|ineffective| {
+            (ineffective.kind.clone(), ineffective.why, ineffective.text.clone())
+        });
+        reason.collect::<Vec<_>>()
     };
-    let told = |kind: &str, why, text: &str| vec![(kind.to_string(), why, text.to_string())];
-    let crash = one("crash", "on = \"n2\"\nwhen = \"100ms\"");
-    assert_eq!(idle(std::slice::from_ref(&crash)), []);
+    let reason = |kind: &str, why, text: &str| vec![(kind.to_string(), why, text.to_string())];
+    let crash = fault_entry("crash", "on = \"n2\"\nwhen = \"100ms\"");
+    assert_eq!(ineffective(std::slice::from_ref(&crash)), []);
     assert_eq!(
-        idle(&[one("wipe", "on = \"n2\"")]),
-        told("wipe", Why::Spared, "skipped n2: over the [tolerates] limit (forgets = 0)")
+        ineffective(&[fault_entry("wipe", "on = \"n2\"")]),
+        reason("wipe", Why::Spared, "skipped n2: over the [tolerates] limit (forgets = 0)")
     );
     assert_eq!(
-        idle(&[one("wipe", "on = \"n2\""), "[tolerates]\nforgets = 1\n".to_string()]),
+        ineffective(&[
+            fault_entry("wipe", "on = \"n2\""),
+            "[tolerates]\nforgets = 1\n".to_string()
+        ]),
         [],
         "wiping an empty disk has an effect, because it stops the node"
     );
     assert_eq!(
-        idle(&[one("tear", "on = \"n2\"")]),
+        ineffective(&[fault_entry("tear", "on = \"n2\"")]),
         [],
         "a power loss has an effect even with nothing to tear"
     );
     assert_eq!(
-        idle(&[crash.clone(), one("tear", "on = \"n2\"\nwhen = \"200ms\"")]),
-        told("tear", Why::Down, "n2 was down")
+        ineffective(&[crash.clone(), fault_entry("tear", "on = \"n2\"\nwhen = \"200ms\"")]),
+        reason("tear", Why::Down, "n2 was down")
     );
     assert_eq!(
-        idle(&[crash.clone(), one("crash", "on = \"n2\"\nwhen = \"200ms\"")]),
-        told("crash", Why::Down, "n2 was down")
+        ineffective(&[crash.clone(), fault_entry("crash", "on = \"n2\"\nwhen = \"200ms\"")]),
+        reason("crash", Why::Down, "n2 was down")
     );
     assert_eq!(
-        idle(&[one("crash", "on = \"leader\"")]),
-        told("crash", Why::Nobody, "`leader` matched no host at that time")
+        ineffective(&[fault_entry("crash", "on = \"leader\"")]),
+        reason("crash", Why::Nobody, "`leader` matched no host at that time")
     );
     assert_eq!(
-        idle(&[one("crash", "when = \"2s\"")]),
-        told("crash", Why::Late, "the load phase ended before it was due")
+        ineffective(&[fault_entry("crash", "when = \"2s\"")]),
+        reason("crash", Why::Late, "the load phase ended before it was due")
     );
     let after = |event: &str, nth: u64| {
-        one("crash", &format!("on = \"n1\"\nwhen = {{ event = \"{event}\", nth = {nth} }}"))
+        fault_entry("crash", &format!("on = \"n1\"\nwhen = {{ event = \"{event}\", nth = {nth} }}"))
     };
     assert_eq!(
-        idle(&[after("renamed", 1)]),
-        told("crash", Why::NoEvent, "no renamed event occurred")
+        ineffective(&[after("renamed", 1)]),
+        reason("crash", Why::NoEvent, "no renamed event occurred")
     );
     let died = KernelEvent::Crashed { tasks: 1 }.word();
     assert_eq!(
-        idle(&[crash, after(died, 4)]),
-        told("crash", Why::NoEvent, &format!("{died} #4 never occurred (only 1 seen)"))
+        ineffective(&[crash, after(died, 4)]),
+        reason("crash", Why::NoEvent, &format!("{died} #4 never occurred (only 1 seen)"))
     );
 }
 
 /// Every boot triggers another crash of that host, each with a separately sampled delay.
 #[test]
 fn each_trigger_fires_at_every_occurrence_and_replays() {
-    let registry = leak(vocabulary());
-    let first = one("crash", "on = \"n2\"\nwhen = \"50ms\"\nlasts = \"20ms\"");
-    let ran = |when: &str, rest: &str, plan: Option<Plan>| {
-        let each = one("crash", &format!("on = \"there\"\nwhen = {{ {when} }}\n{rest}"));
-        let scenario = scenario(registry, &text(&[&first, &each]));
+    let registry = leak(test_registry());
+    let first = fault_entry("crash", "on = \"n2\"\nwhen = \"50ms\"\nlasts = \"20ms\"");
+    let run_with = |when: &str, rest: &str, plan: Option<Plan>| {
+        let each = fault_entry("crash", &format!("on = \"there\"\nwhen = {{ {when} }}\n{rest}"));
+        let scenario = scenario(registry, &scenario_text(&[&first, &each]));
         run(&scenario, registry, &Options { plan, ..Options::seed(5) }).unwrap()
     };
     let booted = "event = \"booted\", nth = \"each\", after = \"0ms..30ms\"";
     let lasts = "lasts = \"20ms\"";
-    let seen = ran(booted, lasts, None);
-    let strikes = &seen.fired[1..];
-    assert!(strikes.len() > 12, "{}", strikes.len());
-    assert!(strikes.iter().all(|line| line.hosts == ["n2"] && line.lasts == 20_000_000));
-    let apart: BTreeSet<u64> = strikes.windows(2).map(|pair| pair[1].at - pair[0].at).collect();
-    assert!(apart.len() > 8, "each has its own delay: {apart:?}");
-    assert!(strikes[2].trigger.starts_with("booted #3 + "), "{}", strikes[2].trigger);
-    let struck = strikes.len() as u64 + 1;
+    let outcome = run_with(booted, lasts, None);
+    let repeats = &outcome.fired[1..];
+    assert!(repeats.len() > 12, "{}", repeats.len());
+    assert!(repeats.iter().all(|fault| fault.hosts == ["n2"] && fault.lasts == 20_000_000));
+    let intervals: BTreeSet<u64> = repeats.windows(2).map(|pair| pair[1].at - pair[0].at).collect();
+    assert!(intervals.len() > 8, "each has its own delay: {intervals:?}");
+    assert!(repeats[2].trigger.starts_with("booted #3 + "), "{}", repeats[2].trigger);
+    let fired_count = repeats.len() as u64 + 1;
     // The last repeat may have been due after the load phase ended.
-    assert!(seen.faults[0].fired == struck && seen.faults[0].drawn <= struck + 1);
-    let file = Plan::parse("plan.toml", &seen.plan().artifact(), registry, 3).unwrap();
-    assert_eq!(ran(booted, lasts, Some(file)).digest, seen.digest);
+    assert!(outcome.faults[0].fired == fired_count && outcome.faults[0].drawn <= fired_count + 1);
+    let file = Plan::parse("plan.toml", &outcome.plan().artifact(), registry, 3).unwrap();
+    assert_eq!(run_with(booted, lasts, Some(file)).digest, outcome.digest);
 
-    assert_eq!(ran(booted, &format!("times = 3\n{lasts}"), None).fired.len(), 4);
-    let overlap = ran("event = \"crashed\", nth = \"each\"", "", None);
+    assert_eq!(run_with(booted, &format!("times = 3\n{lasts}"), None).fired.len(), 4);
+    let overlap = run_with("event = \"crashed\", nth = \"each\"", "", None);
     assert_eq!(
         overlap.fired.len(),
         2,
         "a host that is down is not crashed again: {:?}",
         overlap.fired
     );
-    let itself = ran("event = \"fault\", nth = \"each\"", "", None);
-    assert_eq!(itself.class, Some(Class::Livelock), "{:?}", itself.violations);
+    let self_triggering = run_with("event = \"fault\", nth = \"each\"", "", None);
+    assert_eq!(self_triggering.class, Some(Class::Livelock), "{:?}", self_triggering.violations);
 }

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use host::{Addr, Class, Host, Style};
 
-use super::{act, told};
+use super::{collect_reports, with_world};
 
 const TALK: Class = Class("talk");
 
 /// Heals or partitions the link from the second host to the first.
-fn way_back(whole: bool) {
-    act(|w| {
-        if whole {
+fn set_return_path(connected: bool) {
+    with_world(|w| {
+        if connected {
             w.network.heal(&mut w.env, (1, 0), 0)
         } else {
-            w.network.cut(&mut w.env, (1, 0), 0)
+            w.network.partition(&mut w.env, (1, 0), 0)
         }
     });
 }
@@ -27,15 +27,15 @@ async fn listen(host: &Host, at: &Addr) -> std::io::Result<()> {
     let listener = host.net().listen(at).await?;
     let (tx, mut rx) = listener.accept().await?.split();
     rx.recv().await?;
-    way_back(false);
+    set_return_path(false);
     tx.abort();
     host.clock().sleep(Duration::from_millis(100)).await;
-    way_back(true);
+    set_return_path(true);
     std::future::pending().await
 }
 
 /// Sends repeatedly, and returns the time until a send fails.
-async fn talk(host: &Host, to: &Addr) -> std::io::Result<Duration> {
+async fn send_until_error(host: &Host, to: &Addr) -> std::io::Result<Duration> {
     let conn = host.net().dial(to, Duration::from_secs(1), Style::Stream).await?;
     let (mut tx, _rx) = conn.split();
     let from = host.clock().now();
@@ -47,18 +47,18 @@ async fn talk(host: &Host, to: &Addr) -> std::io::Result<Duration> {
 
 #[test]
 fn lost_reset_is_sent_again() {
-    let took = told(("1s", 2, 3, ""), |host: Host, told| async move {
+    let took = collect_reports(("1s", 2, 3, ""), |host: Host, reports| async move {
         let second = Addr("n2:7000".to_string());
         if host.name() == "n2" {
             return listen(&host, &second).await;
         }
         host.clock().sleep(Duration::from_millis(50)).await;
-        let took = talk(&host, &second).await?;
-        told.lock().unwrap().push(took);
+        let took = send_until_error(&host, &second).await?;
+        reports.lock().unwrap().push(took);
         std::future::pending().await
     });
     let took = *took.first().expect("the sender received the reset");
-    let least = Duration::from_millis(100);
-    let most = Duration::from_millis(150);
-    assert!(took >= least && took <= most, "{took:?}");
+    let min = Duration::from_millis(100);
+    let max = Duration::from_millis(150);
+    assert!(took >= min && took <= max, "{took:?}");
 }

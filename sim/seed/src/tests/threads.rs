@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::{Host, Work};
 
-use super::{Told, act, reboot, told};
+use super::{Reports, collect_reports, reboot, with_world};
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -13,7 +13,7 @@ fn ms(n: u64) -> Duration {
 
 /// Records the time of each of its polls, in milliseconds since `origin`, which is when the node's
 /// second task starts.
-async fn observe(host: Host, polls: Told<u64>, origin: host::Mono) {
+async fn observe(host: Host, polls: Reports<u64>, origin: host::Mono) {
     loop {
         polls.lock().unwrap().push(host.clock().now().since(origin).as_millis() as u64);
         host.clock().sleep(ms(1)).await;
@@ -27,7 +27,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let boots = Arc::new(Mutex::new(0));
-    told(("500ms", 1, 1, ""), move |host: Host, told| {
+    collect_reports(("500ms", 1, 1, ""), move |host: Host, reports| {
         let blocks = blocks.clone();
         let boots = boots.clone();
         async move {
@@ -38,7 +38,7 @@ where
             };
             let origin = host.clock().now();
             let thread = host.thread("t");
-            drop(thread.spawn("observe", observe(host.clone(), told, origin)));
+            drop(thread.spawn("observe", observe(host.clone(), reports, origin)));
             drop(thread.spawn("blocks", blocks(host.clone(), boot)));
             std::future::pending().await
         }
@@ -46,7 +46,7 @@ where
 }
 
 /// Counts the polls strictly between `low` and `high`.
-fn between(polls: &[u64], low: u64, high: u64) -> usize {
+fn count_between(polls: &[u64], low: u64, high: u64) -> usize {
     polls.iter().filter(|at| **at > low && **at < high).count()
 }
 
@@ -59,8 +59,8 @@ fn dropping_the_future_unblocks_the_thread() {
         assert!(host.clock().within(ms(20), blocked).await.is_none());
         host.clock().sleep(ms(500)).await;
     });
-    assert_eq!(between(&polls, 10, 30), 0, "{polls:?}");
-    assert!(between(&polls, 30, 60) > 20, "{polls:?}");
+    assert_eq!(count_between(&polls, 10, 30), 0, "{polls:?}");
+    assert!(count_between(&polls, 30, 60) > 20, "{polls:?}");
 }
 
 #[test]
@@ -79,8 +79,8 @@ fn cancelling_the_task_unblocks_the_thread() {
             task.cancel();
         }));
     });
-    assert_eq!(between(&polls, 11, 29), 0, "{polls:?}");
-    assert!(between(&polls, 31, 60) > 20, "{polls:?}");
+    assert_eq!(count_between(&polls, 11, 29), 0, "{polls:?}");
+    assert!(count_between(&polls, 31, 60) > 20, "{polls:?}");
 }
 
 #[test]
@@ -94,12 +94,12 @@ fn thread_stays_blocked_across_a_pause_until_reboot() {
         let other = host.clock();
         drop(host.thread("other").spawn("pauses", async move {
             other.sleep(ms(10)).await;
-            act(|world| {
+            with_world(|world| {
                 world.pause(0, 0);
                 world.resume(0);
             });
             other.sleep(ms(20)).await;
-            act(|world| reboot(world, 0));
+            with_world(|world| reboot(world, 0));
         }));
         thread.block(std::future::pending::<()>()).await;
     });
@@ -111,9 +111,9 @@ fn thread_stays_blocked_across_a_pause_until_reboot() {
 #[test]
 fn timed_out_work_inside_a_block_stops_using_the_thread() {
     let done = Arc::new(Mutex::new(None));
-    let told = done.clone();
+    let result_slot = done.clone();
     polls_beside(move |host, _| {
-        let told = told.clone();
+        let result_slot = result_slot.clone();
         async move {
             let thread = host.thread("t");
             let clock = host.clock();
@@ -123,7 +123,7 @@ fn timed_out_work_inside_a_block_stops_using_the_thread() {
                 let start = clock.now();
                 thread.run(work, || clock.now().since(start)).await
             });
-            *told.lock().unwrap() = Some(span.await);
+            *result_slot.lock().unwrap() = Some(span.await);
         }
     });
     // The first job had 15 ms left when its timeout dropped it.

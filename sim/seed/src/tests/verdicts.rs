@@ -7,14 +7,14 @@ use std::time::Duration;
 use host::{Class as Traffic, OpenMode, Work};
 
 use super::{outcome, registry, scenario};
-use crate::check::{Check, Conclusion, Fact, Finding, Hears, Standing, View};
+use crate::check::{Check, Conclusion, EventFilter, Fact, Finding, LivenessStatus, View};
 use crate::event::KernelEvent;
 use crate::history::Trace;
 use crate::outcome::{Class, Verdict};
-use crate::registry::{CheckWord, MakeCheck, Property, Registry};
+use crate::registry::{CheckDefinition, MakeCheck, Property, Registry};
 use crate::run::{Options, leak, run};
 
-const LOAD: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode = \"subject\"\nhosts = 3\n\
+const BASE_SCENARIO: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode = \"subject\"\nhosts = 3\n\
                     [[workload]]\nkind = \"waits\"\n";
 
 #[test]
@@ -28,7 +28,7 @@ fn self_waking_task_is_a_livelock() {
         });
         std::future::pending().await
     };
-    let outcome = outcome(registry(node), LOAD, 0);
+    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
     assert_eq!(outcome.class, Some(Class::Livelock), "{:?}", outcome.violations);
     assert!(outcome.violations[0].text.contains("`spinner`"), "{:?}", outcome.violations);
     assert_eq!(outcome.exit_code(), 7);
@@ -40,7 +40,7 @@ fn deadlock_names_the_blocked_tasks() {
         let listener = host.net().listen(&format!("{}:1", host.name()).as_str().into()).await?;
         listener.accept().await.map(drop)
     };
-    let outcome = outcome(registry(node), LOAD, 0);
+    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
     assert_eq!(outcome.class, Some(Class::Deadlock), "{:?}", outcome.violations);
     let text = &outcome.violations[0].text;
     assert!(text.contains("n2/main waits for an incoming connection"), "{text}");
@@ -62,7 +62,7 @@ fn many_short_sleeps_all_complete() {
             std::future::pending().await
         }
     }));
-    let scenario = scenario(registry, &LOAD.replace("hosts = 3", "hosts = 1"));
+    let scenario = scenario(registry, &BASE_SCENARIO.replace("hosts = 3", "hosts = 1"));
     for seed in 0..10 {
         run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(slept.swap(0, Relaxed), 1_000, "seed {seed}");
@@ -71,20 +71,20 @@ fn many_short_sleeps_all_complete() {
 
 #[test]
 fn node_panic_fails_the_run_even_if_drop_panics() {
-    struct Grenade;
-    impl Drop for Grenade {
+    struct PanicsOnDrop;
+    impl Drop for PanicsOnDrop {
         fn drop(&mut self) {
             panic!("in drop");
         }
     }
     let node = |host: host::Host, _| async move {
         // Not on n2: a second panic during unwinding would abort the process.
-        let _grenade = (host.name() != "n2").then(|| Grenade);
+        let _guard = (host.name() != "n2").then(|| PanicsOnDrop);
         host.clock().sleep(Duration::from_secs(2)).await;
         assert!(host.name() != "n2", "n2 has had enough");
         std::future::pending().await
     };
-    let outcome = outcome(registry(node), LOAD, 0);
+    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
     assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Panic), 3));
     assert!(outcome.violations[0].text.contains("n2 has had enough"), "{:?}", outcome.violations);
 }
@@ -97,7 +97,7 @@ fn memory_limit_fails_the_run() {
             file.append(Traffic("wal"), vec![0; 1 << 20].into()).await?;
         }
     };
-    let text = format!("{LOAD}[limits]\nmemory = \"64MiB\"\n");
+    let text = format!("{BASE_SCENARIO}[limits]\nmemory = \"64MiB\"\n");
     let outcome = outcome(registry(node), &text, 0);
     assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Memory), 8));
 }
@@ -109,7 +109,7 @@ fn poll_limit_fails_the_run() {
             host.clock().sleep(Duration::from_micros(10)).await;
         }
     };
-    let text = format!("{LOAD}[limits]\npolls = 10000\n");
+    let text = format!("{BASE_SCENARIO}[limits]\npolls = 10000\n");
     let outcome = outcome(registry(node), &text, 0);
     assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Time), 8));
 }
@@ -117,29 +117,30 @@ fn poll_limit_fails_the_run() {
 #[test]
 fn a_run_without_acknowledgements_is_vacuous() {
     let node = |_, _| std::future::pending();
-    let text = LOAD.replace("waits", "idle") + "[check]\nmin_acks = 2\n";
+    let text = BASE_SCENARIO.replace("waits", "idle") + "[check]\nmin_acks = 2\n";
     let outcome = outcome(registry(node), &text, 0);
     assert_eq!((outcome.verdict, outcome.exit_code()), (Verdict::Vacuous, 6));
 }
 
 /// Returns a registry with the given checks and one node that does nothing.
-fn checked(checks: &[(&'static str, Property, MakeCheck)]) -> Registry {
-    let word = |(word, claim, make): &(&'static str, Property, MakeCheck)| CheckWord {
-        word,
+fn registry_with_checks(checks: &[(&'static str, Property, MakeCheck)]) -> Registry {
+    let name = |(name, property, make): &(&'static str, Property, MakeCheck)| CheckDefinition {
+        word: name,
         about: "For tests.",
-        claim: *claim,
+        claim: *property,
         make: *make,
     };
-    let checks = checks.iter().map(word).collect();
+    let checks = checks.iter().map(name).collect();
     Registry { checks, ..registry(|_, _| std::future::pending()) }
 }
 
 #[test]
 fn undecided_check_gives_unknown_not_fail() {
-    let registry = leak(checked(&[("doubts", Property::Always, |_| {
-        Ok(Box::new(Says { undecided: "there is too much of it", ..Says::default() }))
+    let registry = leak(registry_with_checks(&[("doubts", Property::Always, |_| {
+        Ok(Box::new(StubCheck { undecided: "there is too much of it", ..StubCheck::default() }))
     })]));
-    let text = LOAD.replace("waits", "idle") + "[check]\nalways = [\"doubts\"]\nmin_acks = 0\n";
+    let text =
+        BASE_SCENARIO.replace("waits", "idle") + "[check]\nalways = [\"doubts\"]\nmin_acks = 0\n";
     let scenario = scenario(registry, &text);
     let outcome = run(&scenario, registry, &Options::seed(0)).unwrap();
     assert_eq!((outcome.verdict, outcome.class, outcome.exit_code()), (Verdict::Unknown, None, 6));
@@ -151,23 +152,25 @@ fn undecided_check_gives_unknown_not_fail() {
 }
 
 /// Computes a check's result at the start of the read-back phase.
-type Finds = fn(&View<'_>) -> Result<(), Finding>;
+type ReadBackFn = fn(&View<'_>) -> Result<(), Finding>;
 
 /// A check with preset results. By default it passes.
 #[derive(Default)]
-struct Says {
+struct StubCheck {
     /// If set, the check uses the read-back phase and returns this function's result.
-    reads: Option<Finds>,
+    on_read_back: Option<ReadBackFn>,
     /// The check's liveness condition never holds.
-    late: bool,
-    is_back: Option<bool>,
+    never_holds: bool,
+    recovered: Option<bool>,
     undecided: &'static str,
 }
 
-impl Check for Says {
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        match (fact.get(), self.reads) {
-            (Some(KernelEvent::Phase { name: "read_back_begins" }), Some(finds)) => finds(view),
+impl Check for StubCheck {
+    fn observe(&mut self, event: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        match (event.get(), self.on_read_back) {
+            (Some(KernelEvent::Phase { name: "read_back_begins" }), Some(on_read_back)) => {
+                on_read_back(view)
+            }
             _ => Ok(()),
         }
     }
@@ -179,42 +182,46 @@ impl Check for Says {
         }
     }
 
-    fn standing(&self, _: &View<'_>) -> Standing {
-        if self.late { Standing::Awaits("better times".into()) } else { Standing::Holds }
+    fn standing(&self, _: &View<'_>) -> LivenessStatus {
+        if self.never_holds {
+            LivenessStatus::Awaits("better times".into())
+        } else {
+            LivenessStatus::Holds
+        }
     }
 
     fn is_back(&self, _: &View<'_>) -> Option<bool> {
-        self.is_back
+        self.recovered
     }
 
     fn reads_back(&self) -> bool {
-        self.reads.is_some()
+        self.on_read_back.is_some()
     }
 }
 
 /// Returns a check whose liveness condition never holds. `recovered` is the check's report on
 /// whether the cluster has recovered.
-fn late(is_back: Option<bool>) -> Says {
-    Says { late: true, is_back, ..Says::default() }
+fn never_holding_check(recovered: Option<bool>) -> StubCheck {
+    StubCheck { never_holds: true, recovered, ..StubCheck::default() }
 }
 
 /// A liveness check that fails first, and a safety check that then finds acknowledged data lost.
-const PROMISES: [(&str, Property, MakeCheck); 2] = [
+const FAILING_CHECKS: [(&str, Property, MakeCheck); 2] = [
     ("kept", Property::Always, |_| {
         let gone = |view: &View<'_>| {
             assert!(view.overdue(), "the liveness check should have failed first");
             Err(Finding::at(0, "it is gone"))
         };
-        Ok(Box::new(Says { reads: Some(gone), ..Says::default() }))
+        Ok(Box::new(StubCheck { on_read_back: Some(gone), ..StubCheck::default() }))
     }),
-    ("soon", Property::Eventually, |_| Ok(Box::new(late(None)))),
+    ("soon", Property::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
 ];
 
 #[test]
 fn safety_violation_outranks_liveness_violation() {
-    let text = LOAD.replace("waits", "idle") + "[check]\neventually = [\"soon\"]\n";
+    let text = BASE_SCENARIO.replace("waits", "idle") + "[check]\neventually = [\"soon\"]\n";
     let both = text.clone() + "always = [\"kept\"]\n";
-    let registry = leak(checked(&PROMISES));
+    let registry = leak(registry_with_checks(&FAILING_CHECKS));
     let run_of = |text: &str| {
         let scenario = scenario(registry, text);
         run(&scenario, registry, &Options::seed(3)).unwrap()
@@ -235,25 +242,30 @@ fn safety_violation_outranks_liveness_violation() {
 
 #[test]
 fn liveness_violation_does_not_hide_data_loss_after_recovery() {
-    let registry = leak(checked(&[
+    let registry = leak(registry_with_checks(&[
         ("kept", Property::Always, |_| {
             // Unreadable data counts as lost only if the cluster has recovered.
             let lost = |view: &View<'_>| match view.overdue() {
                 true => Ok(()),
                 false => Err(Finding::at(0, "it cannot be read")),
             };
-            Ok(Box::new(Says { reads: Some(lost), ..Says::default() }))
+            Ok(Box::new(StubCheck { on_read_back: Some(lost), ..StubCheck::default() }))
         }),
-        ("soon", Property::Eventually, |_| Ok(Box::new(late(None)))),
-        ("back", Property::Eventually, |_| Ok(Box::new(late(Some(true))))),
-        ("away", Property::Eventually, |_| Ok(Box::new(late(Some(false))))),
+        ("soon", Property::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
+        ("back", Property::Eventually, |_| Ok(Box::new(never_holding_check(Some(true))))),
+        ("away", Property::Eventually, |_| Ok(Box::new(never_holding_check(Some(false))))),
     ]));
-    let class = |late: &str, expected: bool| {
-        let checks = format!("[check]\nalways = [\"kept\"]\neventually = [\"{late}\"]\n");
-        let shows = format!("[shows]\nsymptoms = [\"violates({late})\"]\n");
-        let text = LOAD.replace("waits", "idle") + &checks + if expected { &shows } else { "" };
+    let class = |liveness_check: &str, expected: bool| {
+        let checks = format!("[check]\nalways = [\"kept\"]\neventually = [\"{liveness_check}\"]\n");
+        let shows = format!("[shows]\nsymptoms = [\"violates({liveness_check})\"]\n");
+        let text =
+            BASE_SCENARIO.replace("waits", "idle") + &checks + if expected { &shows } else { "" };
         let outcome = run(&scenario(registry, &text), registry, &Options::seed(3)).unwrap();
-        assert!(outcome.violations.iter().any(|v| v.check == late), "{:?}", outcome.violations);
+        assert!(
+            outcome.violations.iter().any(|v| v.check == liveness_check),
+            "{:?}",
+            outcome.violations
+        );
         outcome.class
     };
     assert_eq!(class("back", false), Some(Class::Safety), "the cluster recovered, although late");
@@ -270,14 +282,14 @@ fn liveness_violation_does_not_hide_data_loss_after_recovery() {
 
 #[test]
 fn scenario_without_checks_uses_the_nodes_default_checks() {
-    let registry = checked(&PROMISES);
+    let registry = registry_with_checks(&FAILING_CHECKS);
     let nodes = registry.nodes.into_iter().map(|node| node.promising(&["soon", "kept"])).collect();
     let registry = leak(Registry { nodes, ..registry });
     let listed = |check: &str| {
-        let scenario = scenario(registry, &format!("{LOAD}{check}"));
-        let of = scenario.effective.iter().filter(|e| e.key.starts_with("check."));
-        let own = of.filter(|e| e.origin == "default of subject").count();
-        (scenario.checks.iter().map(|c| c.word.clone()).collect::<Vec<_>>(), own)
+        let scenario = scenario(registry, &format!("{BASE_SCENARIO}{check}"));
+        let check_settings = scenario.effective.iter().filter(|e| e.key.starts_with("check."));
+        let from_node = check_settings.filter(|e| e.origin == "default of subject").count();
+        (scenario.checks.iter().map(|c| c.word.clone()).collect::<Vec<_>>(), from_node)
     };
     let both = vec!["kept".to_string(), "soon".to_string()];
     assert_eq!(listed(""), (both.clone(), 2));
@@ -289,15 +301,15 @@ fn scenario_without_checks_uses_the_nodes_default_checks() {
 #[test]
 fn check_receives_only_the_events_it_subscribes_to() {
     /// Counts the events that it receives.
-    struct Ear(Hears, u64);
-    impl Check for Ear {
-        fn hears(&self) -> Hears {
+    struct EventCounter(EventFilter, u64);
+    impl Check for EventCounter {
+        fn hears(&self) -> EventFilter {
             self.0
         }
 
-        fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-            let kernel = fact.get::<KernelEvent>().is_some();
-            assert!(kernel || self.0 == Hears::Everything, "{:?}", fact.event);
+        fn observe(&mut self, observed: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+            let kernel = observed.get::<KernelEvent>().is_some();
+            assert!(kernel || self.0 == EventFilter::Everything, "{:?}", observed.event);
             self.1 += 1;
             Ok(())
         }
@@ -306,18 +318,18 @@ fn check_receives_only_the_events_it_subscribes_to() {
             self.1
         }
     }
-    const KERNEL: Hears = Hears::Only(&[std::any::TypeId::of::<KernelEvent>()]);
-    let registry = checked(&[
-        ("all", Property::Sometimes, |_| Ok(Box::new(Ear(Hears::Everything, 0)))),
-        ("kernels", Property::Sometimes, |_| Ok(Box::new(Ear(KERNEL, 0)))),
-        ("nothing", Property::Sometimes, |_| Ok(Box::new(Ear(Hears::Only(&[]), 0)))),
+    const KERNEL: EventFilter = EventFilter::Only(&[std::any::TypeId::of::<KernelEvent>()]);
+    let registry = registry_with_checks(&[
+        ("all", Property::Sometimes, |_| Ok(Box::new(EventCounter(EventFilter::Everything, 0)))),
+        ("kernels", Property::Sometimes, |_| Ok(Box::new(EventCounter(KERNEL, 0)))),
+        ("nothing", Property::Sometimes, |_| Ok(Box::new(EventCounter(EventFilter::Only(&[]), 0)))),
     ]);
     let node = |host: host::Host, _: host::Members| async move {
         host.emit(Said::Once);
         std::future::pending().await
     };
     let nodes = super::registry(node).nodes;
-    let text = LOAD.replace("waits", "idle")
+    let text = BASE_SCENARIO.replace("waits", "idle")
         + "[check]\nsometimes = [\"all\", \"kernels\", \"nothing\"]\nmin_acks = 0\n";
     let outcome = outcome(Registry { nodes, ..registry }, &text, 0);
     let counts: Vec<u64> = outcome.sometimes.iter().map(|(_, count)| *count).collect();
@@ -339,7 +351,7 @@ host::events! {
 }
 
 /// A node that uses the network, disk, CPU and clock, so that all of them affect the digest.
-async fn busy(host: host::Host, members: host::Members) -> std::io::Result<()> {
+async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<()> {
     let me = members.get(members.me).expect("a member").clone();
     let listener = host.net().listen(&me.peer_addr).await?;
     let inner = host.clone();
@@ -358,8 +370,8 @@ async fn busy(host: host::Host, members: host::Members) -> std::io::Result<()> {
     let file = host.disk().open("wal", OpenMode::CreateIfMissing).await?;
     loop {
         let to = &members.all[rng.below(members.all.len() as u64) as usize];
-        let within = Duration::from_millis(50);
-        if let Ok(conn) = host.net().dial(&to.peer_addr, within, host::Style::Stream).await {
+        let timeout = Duration::from_millis(50);
+        if let Ok(conn) = host.net().dial(&to.peer_addr, timeout, host::Style::Stream).await {
             let (mut tx, _rx) = conn.split();
             for n in 0..rng.below(5) {
                 tx.send(Traffic("x"), vec![n as u8; 100].into()).await?;
@@ -373,8 +385,8 @@ async fn busy(host: host::Host, members: host::Members) -> std::io::Result<()> {
 
 #[test]
 fn seed_gives_the_same_digest_on_any_thread() {
-    let registry = leak(registry(busy));
-    let scenario = scenario(registry, LOAD);
+    let registry = leak(registry(busy_node));
+    let scenario = scenario(registry, BASE_SCENARIO);
     let digest = |seed, weave, perturbed| {
         let options = Options { weave, perturbed, other_wall: perturbed, ..Options::seed(seed) };
         let outcome = run(&scenario, registry, &options).unwrap();
@@ -399,14 +411,16 @@ fn seed_gives_the_same_digest_on_any_thread() {
 /// finish.
 #[test]
 fn workload_continues_only_for_the_recovery_period() {
-    let phases = |load: &str, recovery: &str| {
+    let phases = |workload: &str, recovery: &str| {
         // Keep a timer pending, or the run would end as a deadlock.
         let node = |host: host::Host, _| async move {
             loop {
                 host.clock().sleep(Duration::from_millis(100)).await;
             }
         };
-        let text = LOAD.replace("waits", load).replace("duration", &format!("{recovery}duration"));
+        let text = BASE_SCENARIO
+            .replace("waits", workload)
+            .replace("duration", &format!("{recovery}duration"));
         let registry = leak(registry(node));
         let options = Options { trace: Trace::Full, ..Options::seed(1) };
         let outcome = run(&scenario(registry, &text), registry, &options).unwrap();

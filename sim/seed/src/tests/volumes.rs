@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use host::{Class, File, Host, OpenMode};
 
-use super::{act, reboot, told};
+use super::{collect_reports, reboot, with_world};
 
 /// The run's duration, host count, seed and profile constants.
 const RUN: (&str, u64, u64, &str) = ("20s", 1, 0, "");
 const WAL: Class = Class("wal");
 const BYTES: usize = 20_000_000;
 
-async fn written(host: &Host, name: &str, bytes: usize) -> std::io::Result<File> {
+async fn write_file(host: &Host, name: &str, bytes: usize) -> std::io::Result<File> {
     let file = host.disk().open(name, OpenMode::CreateIfMissing).await?;
     file.append(WAL, vec![0; bytes].into()).await?;
     Ok(file)
@@ -22,22 +22,28 @@ async fn written(host: &Host, name: &str, bytes: usize) -> std::io::Result<File>
 
 /// Returns the total time of two concurrent fsyncs, on files of `bytes` bytes each, with the given
 /// profile constants.
-fn both([first, second]: [&'static str; 2], bytes: usize, constants: &str) -> Duration {
-    let spent = told((RUN.0, RUN.1, RUN.2, constants), move |host: Host, told| async move {
-        let files = [written(&host, first, bytes).await?, written(&host, second, bytes).await?];
-        let begun = host.clock().now();
-        let syncs = files.map(|file| {
-            host.thread("main").spawn("sync", async move {
-                file.sync(WAL).await.expect("fsync should succeed");
-            })
+fn time_concurrent_fsyncs(
+    [first, second]: [&'static str; 2],
+    bytes: usize,
+    constants: &str,
+) -> Duration {
+    let elapsed =
+        collect_reports((RUN.0, RUN.1, RUN.2, constants), move |host: Host, results| async move {
+            let files =
+                [write_file(&host, first, bytes).await?, write_file(&host, second, bytes).await?];
+            let begun = host.clock().now();
+            let syncs = files.map(|file| {
+                host.thread("main").spawn("sync", async move {
+                    file.sync(WAL).await.expect("fsync should succeed");
+                })
+            });
+            for sync in syncs {
+                sync.join().await;
+            }
+            results.lock().unwrap().push(host.clock().now().since(begun));
+            std::future::pending().await
         });
-        for sync in syncs {
-            sync.join().await;
-        }
-        told.lock().unwrap().push(host.clock().now().since(begun));
-        std::future::pending().await
-    });
-    spent[0]
+    elapsed[0]
 }
 
 #[test]
@@ -45,40 +51,44 @@ fn files_on_different_lanes_are_fsynced_concurrently() {
     let constant = |name: &str, value: &str| {
         format!("[{name}]\nvalue = \"{value}\"\nabout = \"a\"\norigin = \"o\"\nfitted_on = []\n")
     };
-    let on = |lanes: &str| {
+    let time_with_lanes = |lanes: &str| {
         let constants = constant("disk_lanes", lanes) + &constant("disk_sync", "p0 5ms, p100 5ms");
-        both(["a", "b"], 8, &constants).as_nanos()
+        time_concurrent_fsyncs(["a", "b"], 8, &constants).as_nanos()
     };
-    let one = on("1");
-    let two = on("2");
+    let one = time_with_lanes("1");
+    let two = time_with_lanes("2");
     assert!((10_000_000..11_000_000).contains(&one), "{one}");
     assert!((5_000_000..5_600_000).contains(&two), "{two}");
 }
 
 #[test]
 fn devices_do_not_wait_for_each_other() {
-    let same = both(["wal", "index"], BYTES, "");
-    let own = both(["wal", "volumes/index/segment"], BYTES, "");
-    let third = both(["volumes/index/segment", "volumes/index/other"], BYTES, "");
-    assert!(own < same.mul_f64(0.6), "{own:?} on two devices, {same:?} on one");
-    assert!(third > same.mul_f64(0.8), "{third:?} on one additional device, {same:?} on the first");
+    let same = time_concurrent_fsyncs(["wal", "index"], BYTES, "");
+    let separate = time_concurrent_fsyncs(["wal", "volumes/index/segment"], BYTES, "");
+    let same_extra =
+        time_concurrent_fsyncs(["volumes/index/segment", "volumes/index/other"], BYTES, "");
+    assert!(separate < same.mul_f64(0.6), "{separate:?} on two devices, {same:?} on one");
+    assert!(
+        same_extra > same.mul_f64(0.8),
+        "{same_extra:?} on one additional device, {same:?} on the first"
+    );
 }
 
 #[test]
 fn fsync_on_an_additional_device_ends_with_its_boot() {
-    let boots = told(RUN, |host: Host, told| async move {
+    let boots = collect_reports(RUN, |host: Host, results| async move {
         let names = host.disk().list("volumes/").await?;
-        told.lock().unwrap().push(names.len());
-        let file = written(&host, "volumes/index/segment", BYTES).await?;
+        results.lock().unwrap().push(names.len());
+        let file = write_file(&host, "volumes/index/segment", BYTES).await?;
         if names.is_empty() {
             host.thread("main").spawn("sync", async move {
                 let _ = file.sync(WAL).await;
             });
             host.clock().sleep(Duration::from_millis(1)).await;
-            act(|world| reboot(world, 0));
+            with_world(|world| reboot(world, 0));
         } else {
             file.sync(WAL).await?;
-            told.lock().unwrap().push(99);
+            results.lock().unwrap().push(99);
         }
         std::future::pending().await
     });
@@ -87,12 +97,12 @@ fn fsync_on_an_additional_device_ends_with_its_boot() {
 
 #[test]
 fn rename_across_devices_fails() {
-    let kinds = told(RUN, |host: Host, told| async move {
+    let kinds = collect_reports(RUN, |host: Host, results| async move {
         let disk = host.disk();
         drop(disk.open("volumes/a/x", OpenMode::Fresh).await?);
         for to in ["x", "volumes/b/x", "volumes/a/y"] {
             let kind = disk.rename("volumes/a/x", to).await.err().map(|why| why.kind());
-            told.lock().unwrap().push(kind);
+            results.lock().unwrap().push(kind);
         }
         std::future::pending().await
     });

@@ -13,12 +13,12 @@ use host::arm::{Done, Ticket};
 use host::unit::nanos;
 use host::{Mono, Wall};
 
-use super::due::Due;
 use super::env::Env;
-use super::observation::by_timer;
-use super::scheduler::Waits;
+use super::observation::with_timer_cause;
+use super::scheduled_event::ScheduledEvent;
+use super::scheduler::WaitReason;
 use crate::Time;
-use crate::draw::Weather;
+use crate::draw::Jitter;
 use crate::model::clock::HostClock;
 use crate::model::overlaps::Overlaps;
 
@@ -49,7 +49,7 @@ impl Clocks {
             return;
         }
         if env.observation.is_on() {
-            by_timer(host, || env.scheduler.complete(ticket, Ok(Done::Unit)));
+            with_timer_cause(host, || env.scheduler.complete(ticket, Ok(Done::Unit)));
         } else {
             env.scheduler.complete(ticket, Ok(Done::Unit));
         }
@@ -76,7 +76,7 @@ pub(crate) struct Clock {
     host: usize,
     model: HostClock,
     /// The drift without any fault.
-    own_drift_ppm: i64,
+    base_drift_ppm: i64,
     drifts_ppm: Overlaps<i64>,
     /// Steps of the wall clock.
     steps_ns: Overlaps<i64>,
@@ -88,9 +88,9 @@ pub(crate) struct Clock {
     floor: Mono,
     /// Upper bounds of the delay that faults add to timers.
     timer_delays_ns: Overlaps<u64>,
-    delay_jitter: Weather,
+    delay_jitter: Jitter,
     /// Samples the lateness that the profile adds to every timer.
-    lateness_jitter: Weather,
+    lateness_jitter: Jitter,
 }
 
 /// Readings and timers.
@@ -99,10 +99,11 @@ impl Clock {
         let hardware = &env.profile.hardware;
         let mut rng = env.draws.stream("clock", env.hosts.identity(host), 0);
         let origin = rng.between(1, 3_600) * 1_000_000_000;
-        let mut within = |most: u64| rng.between(0, 2 * most) as i64 - most as i64;
-        let mut model = HostClock::new(origin, wall_base_ns, within(nanos(hardware.clock_offset)));
-        model.set_drift(0, within(hardware.clock_drift_ppm));
-        Clock { host, own_drift_ppm: model.drift_ppm(), model, ..Clock::default() }
+        let mut sample_signed = |max: u64| rng.between(0, 2 * max) as i64 - max as i64;
+        let mut model =
+            HostClock::new(origin, wall_base_ns, sample_signed(nanos(hardware.clock_offset)));
+        model.set_drift(0, sample_signed(hardware.clock_drift_ppm));
+        Clock { host, base_drift_ppm: model.drift_ppm(), model, ..Clock::default() }
     }
 
     /// The clocks at full resolution. Reading them does not count as a fault's effect.
@@ -142,10 +143,10 @@ impl Clock {
     pub fn submit_sleep(&mut self, env: &mut Env, until: Mono) -> Ticket {
         let now = env.now();
         let until = self.to_awake(now, until);
-        let ticket = env.scheduler.request(self.host, Waits::Sleep(until));
+        let ticket = env.scheduler.request(self.host, WaitReason::Sleep(until));
         self.count_use(env);
         let at = self.add_lateness(env, self.expiry(now, until).max(now));
-        env.scheduler.schedule(at, Due::Timer(ticket));
+        env.scheduler.schedule(at, ScheduledEvent::Timer(ticket));
         ticket
     }
 
@@ -159,10 +160,10 @@ impl Clock {
             let sample = self.lateness_jitter.draw(&env.draws, "lateness", key, now);
             at = at.saturating_add(lateness.at(sample));
         }
-        let Some(line) = self.timer_delays_ns.latest() else { return at };
-        let most = self.timer_delays_ns.all().max().unwrap_or(0);
-        let delay = self.delay_jitter.draw(&env.draws, "timer", key, now) % most.saturating_add(1);
-        env.faults.add_effects(line, u64::from(delay > 0));
+        let Some(plan_entry) = self.timer_delays_ns.latest() else { return at };
+        let max = self.timer_delays_ns.all().max().unwrap_or(0);
+        let delay = self.delay_jitter.draw(&env.draws, "timer", key, now) % max.saturating_add(1);
+        env.faults.add_effects(plan_entry, u64::from(delay > 0));
         at.saturating_add(delay)
     }
 
@@ -230,84 +231,88 @@ impl Clock {
 
 /// Clock faults. `plan_entry` is the index of the planned fault.
 impl Clock {
-    pub fn drift(&mut self, env: &mut Env, line: usize, ppm: i64) {
-        self.drifts_ppm.put(line, ppm);
+    pub fn drift(&mut self, env: &mut Env, plan_entry: usize, ppm: i64) {
+        self.drifts_ppm.put(plan_entry, ppm);
         let sleeps = self.apply_drifts(env);
-        env.faults.add_effects(line, if ppm == 0 { 0 } else { sleeps });
+        env.faults.add_effects(plan_entry, if ppm == 0 { 0 } else { sleeps });
     }
 
-    pub fn undrift(&mut self, env: &mut Env, line: usize) {
-        self.drifts_ppm.take(line);
+    pub fn undrift(&mut self, env: &mut Env, plan_entry: usize) {
+        self.drifts_ppm.take(plan_entry);
         self.apply_drifts(env);
     }
 
     fn apply_drifts(&mut self, env: &mut Env) -> u64 {
-        self.model.set_drift(env.now(), self.own_drift_ppm + self.drifts_ppm.all().sum::<i64>());
+        self.model.set_drift(env.now(), self.base_drift_ppm + self.drifts_ppm.all().sum::<i64>());
         self.reschedule(env)
     }
 
-    pub fn step(&mut self, line: usize, ns: i64) {
-        self.steps_ns.put(line, ns);
+    pub fn step(&mut self, plan_entry: usize, ns: i64) {
+        self.steps_ns.put(plan_entry, ns);
         self.model.step_wall(ns);
     }
 
-    pub fn unstep(&mut self, line: usize) {
-        if let Some(ns) = self.steps_ns.take(line) {
+    pub fn unstep(&mut self, plan_entry: usize) {
+        if let Some(ns) = self.steps_ns.take(plan_entry) {
             self.model.step_wall(-ns);
         }
     }
 
     /// Steps the wall clock by `ns`, or undoes the step if this plan entry has already applied one.
-    pub fn strobe(&mut self, line: usize, ns: i64) {
-        if self.steps_ns.has(line) { self.unstep(line) } else { self.step(line, ns) }
+    pub fn strobe(&mut self, plan_entry: usize, ns: i64) {
+        if self.steps_ns.has(plan_entry) {
+            self.unstep(plan_entry)
+        } else {
+            self.step(plan_entry, ns)
+        }
     }
 
-    pub fn stop(&mut self, env: &mut Env, line: usize) {
-        self.stops.put(line, ());
+    pub fn stop(&mut self, env: &mut Env, plan_entry: usize) {
+        self.stops.put(plan_entry, ());
         self.model.stop(env.now());
         let sleeps = self.reschedule(env);
-        env.faults.add_effects(line, sleeps);
+        env.faults.add_effects(plan_entry, sleeps);
     }
 
-    pub fn unstop(&mut self, env: &mut Env, line: usize) {
-        self.stops.take(line);
+    pub fn unstop(&mut self, env: &mut Env, plan_entry: usize) {
+        self.stops.take(plan_entry);
         if self.stops.is_empty() {
             self.model.go_on(env.now());
         }
         self.reschedule(env);
     }
 
-    pub fn suspend(&mut self, env: &mut Env, line: usize) {
-        self.suspends.put(line, ());
+    pub fn suspend(&mut self, env: &mut Env, plan_entry: usize) {
+        self.suspends.put(plan_entry, ());
         self.model.fall_asleep(env.now());
         let sleeps = self.reschedule(env);
-        env.faults.add_effects(line, sleeps);
+        env.faults.add_effects(plan_entry, sleeps);
     }
 
-    pub fn unsuspend(&mut self, env: &mut Env, line: usize) {
-        self.suspends.take(line);
+    pub fn unsuspend(&mut self, env: &mut Env, plan_entry: usize) {
+        self.suspends.take(plan_entry);
         if self.suspends.is_empty() {
             self.model.wake(env.now());
         }
         self.reschedule(env);
     }
 
-    pub fn coarsen(&mut self, env: &mut Env, line: usize, resolution_ns: u64) {
+    pub fn coarsen(&mut self, env: &mut Env, plan_entry: usize, resolution_ns: u64) {
         self.floor = self.round_down(self.model.mono(env.now()));
-        self.resolutions_ns.put(line, resolution_ns);
+        self.resolutions_ns.put(plan_entry, resolution_ns);
         self.reschedule(env);
     }
 
-    pub fn uncoarsen(&mut self, env: &mut Env, line: usize) {
-        self.resolutions_ns.take(line);
+    pub fn uncoarsen(&mut self, env: &mut Env, plan_entry: usize) {
+        self.resolutions_ns.take(plan_entry);
         self.reschedule(env);
     }
 
-    pub fn delay_timers(&mut self, line: usize, most_ns: u64) {
-        self.timer_delays_ns.put(line, most_ns);
+    pub fn delay_timers(&mut self, plan_entry: usize, max_ns: u64) {
+        self.timer_delays_ns.put(plan_entry, max_ns);
     }
 
-    pub fn undelay_timers(&mut self, line: usize) {
-        self.timer_delays_ns.take(line);
+    pub fn undelay_timers(&mut self, plan_entry: usize) {
+        self.timer_delays_ns.take(plan_entry);
     }
 }

@@ -1,10 +1,10 @@
 //! The services that all components of the world need. None of them depends on a component.
 
-use host::Facts;
+use host::DigestWriter;
 
-use super::faults::{Faults, Moment};
+use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
-use super::observation::{Observation, cause_on};
+use super::observation::{Observation, current_cause};
 use super::outbox::Outbox;
 use super::scheduler::Scheduler;
 use super::stats::Stats;
@@ -13,7 +13,7 @@ use crate::Time;
 use crate::digest::Digest;
 use crate::draw::Draws;
 use crate::event::KernelEvent;
-use crate::observe::{Actor, Seen};
+use crate::observe::{Actor, RunActivity};
 use crate::profile::Profile;
 
 /// The services that are passed to the network, storage, CPU, clock and memory components.
@@ -50,43 +50,43 @@ impl Env {
     }
 
     /// Adds an internal event to the digest.
-    pub fn note(&mut self, what: &str, a: u64, b: u64) {
+    pub fn note(&mut self, name: &str, a: u64, b: u64) {
         let now = self.now();
-        let kept = self.digest.add(|buffer| {
-            buffer.extend_from_slice(what.as_bytes());
-            Facts::new(buffer).num(now).num(a).num(b);
+        let is_recorded = self.digest.add(|buffer| {
+            buffer.extend_from_slice(name.as_bytes());
+            DigestWriter::new(buffer).num(now).num(a).num(b);
         });
-        if kept {
+        if is_recorded {
             let task = self.scheduler.current().map(|id| self.scheduler.task(id));
             let host = task.map_or("kernel", |task| self.hosts[task.host()].name());
-            self.digest.tell(now, host, format!("{what} {a} {b}"));
+            self.digest.record_text(now, host, format!("{name} {a} {b}"));
         }
     }
 
     /// Reports an event to the observer, if there is one.
     #[inline]
-    pub fn show<'a>(&self, seen: impl FnOnce() -> Seen<'a>) {
-        self.observation.show(self.now(), seen);
+    pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> RunActivity<'a>) {
+        self.observation.notify(self.now(), make_event);
     }
 
     /// The thread that is running on `host`, if any, and what woke it.
     pub fn actor(&self, host: usize) -> Actor {
         let task = self.scheduler.current().map(|id| self.scheduler.task(id));
         let thread = task.filter(|task| task.host() == host).map(|task| task.thread_name());
-        Actor { host, thread, cause: cause_on(host).unwrap_or_default() }
+        Actor { host, thread, cause: current_cause(host).unwrap_or_default() }
     }
 
     /// Requests a graceful shutdown of the node on `host`, on behalf of a planned fault.
-    pub fn request_stop(&mut self, host: usize, line: usize) {
-        if self.hosts[host].request_stop(&mut self.scheduler, line) {
+    pub fn request_stop(&mut self, host: usize, plan_entry: usize) {
+        if self.hosts[host].request_stop(&mut self.scheduler, plan_entry) {
             self.outbox.push(host, KernelEvent::StopAsked);
         }
     }
 
     /// Handles the trigger event of `plan_entry` on `host`: schedules the fault `after` ns after
     /// `from`.
-    pub fn trigger(&mut self, line: usize, host: usize, from: Time, after: Time) {
-        match self.faults.on_trigger(&self.draws, line, host, from, after) {
+    pub fn trigger(&mut self, plan_entry: usize, host: usize, from: Time, after: Time) {
+        match self.faults.on_trigger(&self.draws, plan_entry, host, from, after) {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),
             Ok(None) => {}
             Err(livelock) => self.status.set_livelock(livelock.to_string()),
@@ -94,10 +94,10 @@ impl Env {
     }
 
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
-    pub fn disk_moment(&mut self, moment: Moment, host: usize) {
-        let from = self.now() + moment.delay_ns();
-        for (line, after) in self.faults.on_moment(moment, host, from) {
-            self.trigger(line, host, from, after);
+    pub fn report_disk_event(&mut self, event: DiskEvent, host: usize) {
+        let from = self.now() + event.delay_ns();
+        for (plan_entry, after) in self.faults.on_disk_event(event, host, from) {
+            self.trigger(plan_entry, host, from, after);
         }
     }
 }

@@ -5,17 +5,17 @@
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
 
-use host::arm::{Done, Remains, Ticket};
+use host::arm::{Done, RetainedState, Ticket};
 use host::{Addr, Member, Members};
 
-use super::scheduler::{Scheduler, Waits};
+use super::scheduler::{Scheduler, WaitReason};
 use crate::Time;
 use crate::model::overlaps::Overlaps;
 
 /// The identity of the first client. Nodes have lower identities.
 const FIRST_CLIENT_IDENTITY: u64 = 1 << 20;
 /// An injected error excuses a node's exit for this long.
-const EXCUSE_NS: Time = 1_000_000_000;
+const ERROR_GRACE_NS: Time = 1_000_000_000;
 
 /// All hosts, by index.
 #[derive(Default)]
@@ -114,12 +114,12 @@ impl Hosts {
 
     /// Submits a request that completes when the node receives a stop request.
     pub fn submit_stopping(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
-        let machine = &mut self.hosts[host];
-        if machine.stopped_by.is_some() {
+        let state = &mut self.hosts[host];
+        if state.stopped_by.is_some() {
             return scheduler.completed(host, Ok(Done::Unit));
         }
-        let ticket = scheduler.request(host, Waits::Stop);
-        machine.stop_waiters.push(ticket);
+        let ticket = scheduler.request(host, WaitReason::Stop);
+        state.stop_waiters.push(ticket);
         ticket
     }
 }
@@ -147,7 +147,7 @@ pub(crate) struct Host {
     live: bool,
     powered: bool,
     /// The planned faults that keep the host down.
-    downs: Overlaps<()>,
+    kept_down_by: Overlaps<()>,
     /// The number of active faults that pause the process.
     pauses: u32,
     /// The start time of the pause, and the plan entry that caused it.
@@ -157,14 +157,14 @@ pub(crate) struct Host {
     stopped_by: Option<usize>,
     stop_waiters: Vec<Ticket>,
     /// When this boot last got an injected error or a failed allocation.
-    erred_at: Option<Time>,
+    last_error_at: Option<Time>,
     panic_injected: bool,
     /// The node exited because its disk is damaged, and is not restarted.
-    refused: bool,
+    refused_to_serve: bool,
     /// The state that the previous boot left in memory.
-    remains: Option<Remains>,
+    retained_memory: Option<RetainedState>,
     /// The boot that the last power loss ended. That boot cannot leave state in memory.
-    boot_without_power: u32,
+    power_loss_boot: u32,
     /// The node settings that faults have overridden.
     settings: BTreeMap<String, String>,
 }
@@ -209,22 +209,22 @@ impl Host {
     }
 
     pub fn has_refused(&self) -> bool {
-        self.refused
+        self.refused_to_serve
     }
 
     pub fn is_kept_down(&self) -> bool {
-        !self.downs.is_empty()
+        !self.kept_down_by.is_empty()
     }
 
     /// Prevents any process from starting until [`Host::allow_start`] is called for `plan_entry`.
-    pub fn keep_down(&mut self, line: usize) {
-        self.downs.put(line, ());
+    pub fn keep_down(&mut self, plan_entry: usize) {
+        self.kept_down_by.put(plan_entry, ());
     }
 
     /// Undoes one [`Host::keep_down`] of `plan_entry`. Returns whether that removed the last fault
     /// that kept the host down.
-    pub fn let_up(&mut self, line: usize) -> bool {
-        self.downs.take(line).is_some() && self.downs.is_empty()
+    pub fn allow_start(&mut self, plan_entry: usize) -> bool {
+        self.kept_down_by.take(plan_entry).is_some() && self.kept_down_by.is_empty()
     }
 
     /// Counts one more fault that pauses the process.
@@ -249,14 +249,14 @@ impl Host {
 
     /// Stores the in-memory state that `boot` leaves for the next boot, unless the host has lost
     /// power since.
-    pub fn leave(&mut self, boot: u32, remains: Remains) {
-        if self.boot == boot && self.boot_without_power != boot {
-            self.remains = Some(remains);
+    pub fn retain_memory(&mut self, boot: u32, remains: RetainedState) {
+        if self.boot == boot && self.power_loss_boot != boot {
+            self.retained_memory = Some(remains);
         }
     }
 
-    pub fn inherit(&mut self) -> Option<Remains> {
-        self.remains.take()
+    pub fn take_retained_memory(&mut self) -> Option<RetainedState> {
+        self.retained_memory.take()
     }
 
     /// Records that a fault makes a task of this boot panic.
@@ -270,21 +270,21 @@ impl Host {
 
     /// Records that the process got an injected error or a failed allocation.
     pub(super) fn note_error(&mut self, now: Time) {
-        self.erred_at = Some(now);
+        self.last_error_at = Some(now);
     }
 
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
     pub(super) fn has_recent_error(&self, now: Time) -> bool {
-        self.erred_at.is_some_and(|at| now - at <= EXCUSE_NS)
+        self.last_error_at.is_some_and(|at| now - at <= ERROR_GRACE_NS)
     }
 
     /// Wakes the tasks that wait for a stop request. Returns false if there is no process or a stop
     /// was already requested.
-    pub(super) fn request_stop(&mut self, scheduler: &mut Scheduler, line: usize) -> bool {
+    pub(super) fn request_stop(&mut self, scheduler: &mut Scheduler, plan_entry: usize) -> bool {
         if !self.live || self.stopped_by.is_some() {
             return false;
         }
-        self.stopped_by = Some(line);
+        self.stopped_by = Some(plan_entry);
         for ticket in std::mem::take(&mut self.stop_waiters) {
             scheduler.complete(ticket, Ok(Done::Unit));
         }
@@ -298,16 +298,16 @@ impl Host {
 
     /// The plan entry that paused the process.
     pub(super) fn paused_by(&self) -> Option<usize> {
-        self.paused.map(|(_, line)| line)
+        self.paused.map(|(_, plan_entry)| plan_entry)
     }
 
     /// Pauses the process. Returns false if there is no process or it is already paused.
-    pub(super) fn pause(&mut self, now: Time, line: usize) -> bool {
-        let pauses = self.live && !self.is_paused();
-        if pauses {
-            self.paused = Some((now, line));
+    pub(super) fn pause(&mut self, now: Time, plan_entry: usize) -> bool {
+        let can_pause = self.live && !self.is_paused();
+        if can_pause {
+            self.paused = Some((now, plan_entry));
         }
-        pauses
+        can_pause
     }
 
     /// Ends the pause, if any, and returns its start time.
@@ -320,7 +320,7 @@ impl Host {
     }
 
     pub(super) fn set_refused(&mut self, refused: bool) {
-        self.refused = refused;
+        self.refused_to_serve = refused;
     }
 
     pub(super) fn power_on(&mut self) {
@@ -329,17 +329,17 @@ impl Host {
 
     pub(super) fn power_off(&mut self) {
         self.powered = false;
-        self.remains = None;
-        self.boot_without_power = self.boot;
+        self.retained_memory = None;
+        self.power_loss_boot = self.boot;
     }
 
     /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
     /// allowed to start.
     pub(super) fn start_process(&mut self) -> Option<u32> {
-        if self.live || !self.powered || self.is_kept_down() || self.refused {
+        if self.live || !self.powered || self.is_kept_down() || self.refused_to_serve {
             return None;
         }
-        self.erred_at = None;
+        self.last_error_at = None;
         self.panic_injected = false;
         self.boot += 1;
         self.live = true;

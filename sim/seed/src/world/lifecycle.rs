@@ -11,12 +11,12 @@ use host::arm::MemoryOp;
 use host::unit::nanos;
 
 use super::World;
-use super::due::EngineEvent;
+use super::scheduled_event::EngineEvent;
 use super::storage::Tearing;
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::files::{Files, Survivor};
-use crate::model::memory::Lack;
+use crate::model::memory::AllocError;
 
 /// How long a supervisor waits before it restarts a node that failed.
 const RESTART_NS: Time = 100_000_000;
@@ -24,7 +24,7 @@ const RESTART_NS: Time = 100_000_000;
 const OOM_RESTART_NS: Time = 1_000_000_000;
 
 /// The cause of a node's failure.
-enum Failure {
+enum FailureCause {
     /// An injected error or panic. The supervisor restarts the node.
     Injected,
     /// A damaged disk. The node refuses to serve and stays down.
@@ -58,10 +58,10 @@ impl World {
     }
 
     /// Stops the process, as SIGSTOP does. Its connections and its disk keep working.
-    pub(crate) fn pause(&mut self, host: usize, line: usize) {
+    pub(crate) fn pause(&mut self, host: usize, plan_entry: usize) {
         let env = &mut self.env;
         let now = env.now();
-        if env.hosts[host].pause(now, line) {
+        if env.hosts[host].pause(now, plan_entry) {
             env.hosts.mark_changed();
             self.cpus.freeze(env, host);
             env.outbox.push(host, KernelEvent::Paused);
@@ -122,9 +122,9 @@ impl World {
 
     /// Handles a memory request, which may start a garbage collection or get the process killed.
     pub(crate) fn request_memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
-        let lack = match self.memory.request(&mut self.env, &mut self.cpus, host, op) {
-            Ok(answer) => return Ok(answer),
-            Err(lack) => lack,
+        let shortage = match self.memory.request(&mut self.env, &mut self.cpus, host, op) {
+            Ok(value) => return Ok(value),
+            Err(shortage) => shortage,
         };
         let bytes = match op {
             MemoryOp::Claim { bytes, .. } | MemoryOp::Allocate { bytes, .. } => bytes,
@@ -132,12 +132,12 @@ impl World {
             MemoryOp::Release { .. } | MemoryOp::Used => 0,
         };
         let now = self.now();
-        match lack {
-            Lack::Refused => {
+        match shortage {
+            AllocError::Refused => {
                 self.env.note("memory_refused", self.env.hosts.identity(host), bytes);
                 self.env.hosts[host].note_error(now);
             }
-            Lack::Ended { held } => {
+            AllocError::Ended { held } => {
                 self.kill(host);
                 self.env.outbox.push(host, KernelEvent::OutOfMemory { held });
                 self.env.scheduler.schedule_in(OOM_RESTART_NS, EngineEvent::Boot { host });
@@ -150,25 +150,25 @@ impl World {
 
     /// Handles the return of the main function of `boot`.
     pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<String>) {
-        let machine = &self.env.hosts[host];
-        if !machine.is_in_boot(boot) {
+        let state = &self.env.hosts[host];
+        if !state.is_in_boot(boot) {
             return;
         }
-        let stopped_by = machine.stopped_by();
-        let failure = if machine.has_recent_error(self.now()) {
-            Failure::Injected
+        let stopped_by = state.stopped_by();
+        let failure = if state.has_recent_error(self.now()) {
+            FailureCause::Injected
         } else if self.storage.disk(host).losses().justify_refusal() {
-            Failure::Refusal
+            FailureCause::Refusal
         } else {
-            Failure::Unexplained
+            FailureCause::Unexplained
         };
         self.kill(host);
         if let Some(why) = &error {
             self.supervise(host, failure, &format!(" gave up: {why}"));
         }
         self.env.outbox.push(host, KernelEvent::Exited { error });
-        if let Some(line) = stopped_by {
-            self.env.faults.add_effects(line, 1);
+        if let Some(plan_entry) = stopped_by {
+            self.env.faults.add_effects(plan_entry, 1);
             // The fault that requested the stop may have ended while the node was still stopping.
             if !self.env.hosts[host].is_kept_down() {
                 self.boot(host);
@@ -178,29 +178,32 @@ impl World {
 
     /// Handles a panic in a task of `boot`. A damaged disk does not excuse a panic.
     pub(crate) fn on_panic(&mut self, host: usize, boot: u32, text: String) {
-        let machine = &self.env.hosts[host];
-        if !machine.is_in_boot(boot) {
+        let state = &self.env.hosts[host];
+        if !state.is_in_boot(boot) {
             return;
         }
-        let failure =
-            if machine.has_injected_panic() { Failure::Injected } else { Failure::Unexplained };
+        let failure = if state.has_injected_panic() {
+            FailureCause::Injected
+        } else {
+            FailureCause::Unexplained
+        };
         self.kill(host);
         self.supervise(host, failure, &format!(": {text}"));
         self.env.outbox.push(host, KernelEvent::Panicked { text });
     }
 
-    fn supervise(&mut self, host: usize, failure: Failure, why: &str) {
+    fn supervise(&mut self, host: usize, failure: FailureCause, why: &str) {
         let env = &mut self.env;
         match failure {
-            Failure::Injected => {
+            FailureCause::Injected => {
                 env.stats.count_excused();
                 env.scheduler.schedule_in(RESTART_NS, EngineEvent::Boot { host });
             }
-            Failure::Refusal => {
+            FailureCause::Refusal => {
                 env.stats.count_refused();
                 env.hosts[host].set_refused(true);
             }
-            Failure::Unexplained => {
+            FailureCause::Unexplained => {
                 env.status.node_failed(format!("{}{why}", env.hosts[host].name()));
             }
         }

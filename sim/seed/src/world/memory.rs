@@ -12,14 +12,14 @@
 use bytes::Bytes;
 use host::arm::{Done, MemoryOp, Ticket};
 
-use super::contents::Contents;
 use super::cpus::Cpus;
-use super::due::Due;
+use super::dedup::DedupCache;
 use super::env::Env;
-use super::scheduler::Waits;
+use super::scheduled_event::ScheduledEvent;
+use super::scheduler::WaitReason;
 use crate::Time;
 use crate::event::KernelEvent;
-use crate::model::memory::{Collection, Heap, Lack, MemoryLaw};
+use crate::model::memory::{AllocError, Collection, Heap, MemoryParams};
 
 /// A collection in progress.
 struct GcPause {
@@ -38,17 +38,21 @@ struct HostMemory {
 #[derive(Default)]
 pub(crate) struct Memory {
     hosts: Vec<HostMemory>,
-    contents: Contents,
+    dedup_cache: DedupCache,
 }
 
 impl Memory {
     pub(super) fn new(env: &Env) -> Memory {
         let hardware = &env.profile.hardware;
         let host = |host| {
-            let law = if env.hosts.is_node(host) { hardware.memory() } else { MemoryLaw::FREE };
-            HostMemory { heap: Heap::new(law), pause: None }
+            let params =
+                if env.hosts.is_node(host) { hardware.memory() } else { MemoryParams::FREE };
+            HostMemory { heap: Heap::new(params), pause: None }
         };
-        Memory { hosts: (0..env.hosts.len()).map(host).collect(), contents: Contents::default() }
+        Memory {
+            hosts: (0..env.hosts.len()).map(host).collect(),
+            dedup_cache: DedupCache::default(),
+        }
     }
 
     pub fn heap(&self, host: usize) -> &Heap {
@@ -57,8 +61,8 @@ impl Memory {
 
     /// Returns the same bytes, backed by another host's buffer if possible. This reduces the
     /// simulator's own memory use.
-    pub fn share(&mut self, bytes: Bytes) -> Bytes {
-        self.contents.share(bytes)
+    pub fn dedup(&mut self, bytes: Bytes) -> Bytes {
+        self.dedup_cache.dedup(bytes)
     }
 
     /// Applies a request to the host's heap, and starts a collection if the request triggers one.
@@ -68,9 +72,9 @@ impl Memory {
         cpus: &mut Cpus,
         host: usize,
         op: MemoryOp,
-    ) -> Result<u64, Lack> {
+    ) -> Result<u64, AllocError> {
         let heap = &mut self.hosts[host].heap;
-        let answer = match op {
+        let result = match op {
             MemoryOp::Claim { what, bytes } => heap.claim(what, bytes),
             MemoryOp::Resize { claim, bytes } => heap.resize(claim, bytes).map(|()| 0),
             MemoryOp::Allocate { bytes, .. } => heap.allocate(bytes).map(|()| 0),
@@ -83,7 +87,7 @@ impl Memory {
         if let Some(collection) = heap.take_collection() {
             self.begin_collection(env, cpus, host, collection);
         }
-        answer
+        result
     }
 
     /// Submits a full collection that the node has requested.
@@ -93,7 +97,7 @@ impl Memory {
         let Some(collection) = heap.take_collection() else {
             return env.scheduler.completed(host, Ok(Done::Unit));
         };
-        let ticket = env.scheduler.request(host, Waits::Collection);
+        let ticket = env.scheduler.request(host, WaitReason::Collection);
         self.begin_collection(env, cpus, host, collection).waiters.push(ticket);
         ticket
     }
@@ -125,7 +129,13 @@ impl Memory {
     }
 
     /// Ends the collection, unless it was prolonged, or its process is paused or has ended.
-    pub(super) fn on_collected(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize, boot: u32) {
+    pub(super) fn on_gc_finished(
+        &mut self,
+        env: &mut Env,
+        cpus: &mut Cpus,
+        host: usize,
+        boot: u32,
+    ) {
         if env.hosts[host].boot() != boot || env.hosts[host].is_paused() {
             return;
         }
@@ -162,5 +172,5 @@ impl Memory {
 
 fn schedule_end(env: &mut Env, host: usize, pause: &GcPause) {
     let boot = env.hosts[host].boot();
-    env.scheduler.schedule(pause.until, Due::Collected { host, boot });
+    env.scheduler.schedule(pause.until, ScheduledEvent::GcFinished { host, boot });
 }

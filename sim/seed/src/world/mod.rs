@@ -18,9 +18,8 @@
 //! events, ends requests and tasks, and boots, pauses and crashes hosts (see `lifecycle`).
 
 mod clocks;
-mod contents;
 mod cpus;
-mod due;
+mod dedup;
 mod env;
 mod faults;
 mod hosts;
@@ -31,9 +30,10 @@ mod observation;
 mod outbox;
 mod packet;
 mod progress;
+mod scheduled_event;
 mod scheduler;
-mod sight;
 mod snapshot;
+mod snapshot_types;
 mod stats;
 mod status;
 mod storage;
@@ -48,22 +48,22 @@ use crate::Time;
 use clocks::Clocks;
 use cpus::Cpus;
 pub(crate) use cpus::Steal;
-pub(crate) use due::{Due, EngineEvent};
 pub(crate) use env::Env;
-pub use faults::{EACH, Each, Trigger, Urge, Urges};
-pub(crate) use faults::{Faults, Moment, Strike};
+pub(crate) use faults::{DiskEvent, Faults, Firing};
+pub use faults::{EACH, Recurrence, RetryHint, RetryHints, Trigger};
 use memory::Memory;
 use network::Network;
 pub(crate) use network::{MessageFault, MessageFaultKind, Slowdown};
-pub(crate) use observation::{Observation, RequestKind, Tap};
+pub(crate) use observation::{Observation, RequestKind, TracingWaker};
 use progress::Progress;
+pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
 pub(crate) use scheduler::Body;
-use scheduler::Waits;
-pub(crate) use sight::LastEvents;
-pub use sight::{HostSight, Sight};
+use scheduler::WaitReason;
+pub(crate) use snapshot_types::LastEvents;
+pub use snapshot_types::{HostSnapshot, Snapshot};
+pub use storage::IoFaultKind;
 use storage::Storage;
 pub(crate) use storage::Tearing;
-pub use storage::Trouble;
 
 /// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]
@@ -106,23 +106,23 @@ impl World {
     /// Passes a due event to the component that handles it. An engine event is returned to the
     /// caller.
     #[inline]
-    pub(crate) fn dispatch(&mut self, due: Due) -> Option<EngineEvent> {
+    pub(crate) fn dispatch(&mut self, scheduled: ScheduledEvent) -> Option<EngineEvent> {
         let env = &mut self.env;
-        match due {
-            Due::Complete(ticket) => env.scheduler.complete_scheduled(ticket),
-            Due::Timer(ticket) => self.clocks.on_timer(env, ticket),
-            Due::Network(event) => self.network.handle(env, event),
-            Due::Cores(host) => self.cpus.on_cores_due(env, host),
-            Due::ThreadRunnable { host, boot, thread } => {
+        match scheduled {
+            ScheduledEvent::Complete(ticket) => env.scheduler.complete_scheduled(ticket),
+            ScheduledEvent::Timer(ticket) => self.clocks.on_timer(env, ticket),
+            ScheduledEvent::Network(event) => self.network.handle(env, event),
+            ScheduledEvent::Cores(host) => self.cpus.on_cores_due(env, host),
+            ScheduledEvent::ThreadRunnable { host, boot, thread } => {
                 self.cpus.on_thread_runnable(env, host, boot, thread);
             }
-            Due::Device(device) => self.storage.advance_device(env, device),
-            Due::Writeback(host) => self.storage.writeback(env, host),
-            Due::Collected { host, boot } => {
-                self.memory.on_collected(env, &mut self.cpus, host, boot);
+            ScheduledEvent::Device(device) => self.storage.advance_device(env, device),
+            ScheduledEvent::Writeback(host) => self.storage.writeback(env, host),
+            ScheduledEvent::GcFinished { host, boot } => {
+                self.memory.on_gc_finished(env, &mut self.cpus, host, boot);
             }
-            Due::Exited { host, boot, error } => self.on_exit(host, boot, error),
-            Due::Engine(event) => return Some(event),
+            ScheduledEvent::Exited { host, boot, error } => self.on_exit(host, boot, error),
+            ScheduledEvent::Engine(event) => return Some(event),
         }
         None
     }
@@ -140,13 +140,13 @@ impl World {
     /// exclusive use of the thread.
     pub(crate) fn free_request(&mut self, ticket: Ticket) {
         let Some(freed) = self.env.scheduler.free_request(ticket) else { return };
-        if let Some(thread) = freed.holds {
-            if matches!(freed.waits, Some(Waits::Hold(_))) {
+        if let Some(thread) = freed.held_thread {
+            if matches!(freed.reason, Some(WaitReason::Hold(_))) {
                 self.cpus.cancel_work(&mut self.env, freed.host, thread, ticket);
             }
             self.cpus.release(&mut self.env, freed.host, thread, freed.task, 1);
         }
-        if let Some(Waits::Recv(end)) = freed.waits {
+        if let Some(WaitReason::Recv(end)) = freed.reason {
             self.network.cancel_recv(end, ticket);
         }
     }
@@ -171,3 +171,17 @@ impl World {
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::HostSnapshot as HostSight;
+#[doc(hidden)]
+pub use self::IoFaultKind as Trouble;
+#[doc(hidden)]
+pub use self::Recurrence as Each;
+#[doc(hidden)]
+pub use self::RetryHint as Urge;
+#[doc(hidden)]
+pub use self::RetryHints as Urges;
+#[doc(hidden)]
+pub use self::Snapshot as Sight;

@@ -16,7 +16,7 @@ use host::Class;
 use host::arm::{BoxFuture, Done, Op, Ticket};
 
 use crate::Time;
-use crate::observe::{Actor, Busy, Cause, Observer, Seen, Step};
+use crate::observe::{Actor, Busy, Cause, Observer, RunActivity, Step};
 
 const NEVER_READ: Step = Step::Lost("it arrived and was never read");
 
@@ -26,70 +26,70 @@ thread_local! {
 }
 
 /// Returns the cause of the current poll, if the task being polled belongs to `host`.
-pub(super) fn cause_on(host: usize) -> Option<Cause> {
+pub(super) fn current_cause(host: usize) -> Option<Cause> {
     RUNNING.get().filter(|running| running.0 == host).map(|running| running.1)
 }
 
 /// Runs `wake` and attributes its wake-ups to a timer. This is needed because an alarm checks the
 /// clock and may never poll its request.
-pub(super) fn by_timer(host: usize, wake: impl FnOnce()) {
+pub(super) fn with_timer_cause(host: usize, wake: impl FnOnce()) {
     let before = RUNNING.replace(Some((host, Cause::Timer)));
     wake();
     RUNNING.set(before);
 }
 
-fn locked<T: ?Sized>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Wraps a task's waker to record the cause of each wake-up.
-pub(crate) struct Tap {
+pub(crate) struct TracingWaker {
     host: usize,
     /// The cause of the next poll.
     cause: Mutex<Cause>,
     /// Whether a timer has woken the task since its last poll. If so, the timer remains the cause:
     /// a message that arrives while the task waits to run did not cause the timeout.
-    rang: AtomicBool,
+    woken_by_timer: AtomicBool,
     waker: Mutex<Waker>,
 }
 
-impl Tap {
+impl TracingWaker {
     /// Creates the waker for a task that is being spawned.
-    pub(crate) fn new(host: usize) -> Arc<Tap> {
-        let cause = Mutex::new(cause_on(host).unwrap_or_default());
-        Arc::new(Tap {
+    pub(crate) fn new(host: usize) -> Arc<TracingWaker> {
+        let cause = Mutex::new(current_cause(host).unwrap_or_default());
+        Arc::new(TracingWaker {
             host,
             cause,
-            rang: AtomicBool::new(false),
+            woken_by_timer: AtomicBool::new(false),
             waker: Mutex::new(Waker::noop().clone()),
         })
     }
 
     /// Polls the task once.
     #[cold]
-    pub(crate) fn poll(self: &Arc<Tap>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
+    pub(crate) fn poll(self: &Arc<TracingWaker>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
         locked(&self.waker).clone_from(waker);
-        self.rang.store(false, Ordering::Relaxed);
+        self.woken_by_timer.store(false, Ordering::Relaxed);
         RUNNING.set(Some((self.host, *locked(&self.cause))));
-        let _polling = Polling(self);
+        let _guard = PollGuard(self);
         task.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone())))
     }
 }
 
 /// Saves the task's cause and clears `RUNNING` when a poll ends, even by a panic.
-struct Polling<'a>(&'a Tap);
+struct PollGuard<'a>(&'a TracingWaker);
 
-impl Drop for Polling<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
-        *locked(&self.0.cause) = cause_on(self.0.host).unwrap_or_default();
+        *locked(&self.0.cause) = current_cause(self.0.host).unwrap_or_default();
         RUNNING.set(None);
     }
 }
 
-impl Wake for Tap {
-    fn wake(self: Arc<Tap>) {
-        if let Some(cause) = cause_on(self.host)
-            && !self.rang.fetch_or(cause == Cause::Timer, Ordering::Relaxed)
+impl Wake for TracingWaker {
+    fn wake(self: Arc<TracingWaker>) {
+        if let Some(cause) = current_cause(self.host)
+            && !self.woken_by_timer.fetch_or(cause == Cause::Timer, Ordering::Relaxed)
         {
             *locked(&self.cause) = cause;
         }
@@ -121,7 +121,7 @@ impl RequestKind {
 }
 
 /// An observer, and the state that is kept only for it.
-struct Observed {
+struct ObserverState {
     observer: Arc<Mutex<dyn Observer>>,
     messages: u64,
     /// The ids of the unread messages, by endpoint.
@@ -130,17 +130,17 @@ struct Observed {
     requests: BTreeMap<(usize, Ticket), (RequestKind, Cause)>,
 }
 
-impl Observed {
+impl ObserverState {
     #[cold]
     #[inline(never)]
-    fn tell(&self, now: Time, seen: &Seen<'_>) {
-        locked(&self.observer).see(now, seen);
+    fn notify(&self, now: Time, event: &RunActivity<'_>) {
+        locked(&self.observer).see(now, event);
     }
 }
 
 /// The run's observer, if it has one. Without one, every method does nothing.
 #[derive(Default)]
-pub(crate) struct Observation(Option<Box<Observed>>);
+pub(crate) struct Observation(Option<Box<ObserverState>>);
 
 impl Observation {
     /// `names` lists all hosts. The first `nodes` of them are nodes.
@@ -148,7 +148,7 @@ impl Observation {
         locked(&observer).begin(names, nodes);
         let unread = BTreeMap::new();
         let requests = BTreeMap::new();
-        Observation(Some(Box::new(Observed { observer, messages: 0, unread, requests })))
+        Observation(Some(Box::new(ObserverState { observer, messages: 0, unread, requests })))
     }
 
     #[inline]
@@ -157,15 +157,15 @@ impl Observation {
     }
 
     #[inline]
-    pub(super) fn show<'a>(&self, now: Time, seen: impl FnOnce() -> Seen<'a>) {
+    pub(super) fn notify<'a>(&self, now: Time, make_event: impl FnOnce() -> RunActivity<'a>) {
         if let Some(observed) = &self.0 {
-            observed.tell(now, &seen());
+            observed.notify(now, &make_event());
         }
     }
 
     /// Reports a sent message, and returns its id.
     #[cold]
-    pub(super) fn sent(
+    pub(super) fn on_send(
         &mut self,
         now: Time,
         by: Actor,
@@ -175,46 +175,49 @@ impl Observation {
     ) -> u64 {
         let Some(observed) = &mut self.0 else { return 0 };
         observed.messages += 1;
-        let frame = observed.messages;
-        observed.tell(now, &Seen::Sent { by, frame, to, class: class.0, bytes });
-        frame
+        let message_id = observed.messages;
+        observed
+            .notify(now, &RunActivity::Sent { by, frame: message_id, to, class: class.0, bytes });
+        message_id
     }
 
     /// Records that a message is waiting to be read at endpoint `end`.
     #[inline]
-    pub(super) fn unread(&mut self, end: usize, message: u64) {
+    pub(super) fn push_unread(&mut self, end: usize, message: u64) {
         if let Some(observed) = &mut self.0 {
             observed.unread.entry(end).or_default().push_back(message);
         }
     }
 
     /// Reports the last `count` unread messages at endpoint `end` as lost.
-    pub(super) fn never_read(&mut self, now: Time, end: usize, count: usize) {
+    pub(super) fn discard_unread(&mut self, now: Time, end: usize, count: usize) {
         let Some(observed) = &mut self.0 else { return };
         let Some(mut unread) = observed.unread.remove(&end) else { return };
         let lost = unread.split_off(unread.len().saturating_sub(count));
         if !unread.is_empty() {
             observed.unread.insert(end, unread);
         }
-        for frame in lost {
-            observed.tell(now, &Seen::Frame { frame, step: NEVER_READ });
+        for message_id in lost {
+            observed.notify(now, &RunActivity::Frame { frame: message_id, step: NEVER_READ });
         }
     }
 
     /// Records a task's new request. `is_pending` is false if the request completed immediately.
     #[cold]
-    pub fn requested(
+    pub fn on_request(
         &mut self,
         now: Time,
         by: Actor,
         ticket: Ticket,
         kind: RequestKind,
-        waits: bool,
+        is_pending: bool,
     ) {
         let Some(observed) = &mut self.0 else { return };
         match kind {
-            RequestKind::Busy(_) | RequestKind::Other if !waits => return,
-            RequestKind::Busy(what) => observed.tell(now, &Seen::Began { by, ticket, what }),
+            RequestKind::Busy(_) | RequestKind::Other if !is_pending => return,
+            RequestKind::Busy(what) => {
+                observed.notify(now, &RunActivity::Began { by, ticket, what })
+            }
             _ => {}
         }
         observed.requests.insert((by.host, ticket), (kind, by.cause));
@@ -222,29 +225,29 @@ impl Observation {
 
     /// Records that a task has taken the result of a request.
     #[cold]
-    pub fn answered(&mut self, now: Time, by: Actor, ticket: Ticket, answer: &io::Result<Done>) {
+    pub fn on_result(&mut self, now: Time, by: Actor, ticket: Ticket, result: &io::Result<Done>) {
         let host = by.host;
         let Some(observed) = &mut self.0 else { return };
         let Some((kind, before)) = observed.requests.remove(&(host, ticket)) else { return };
-        let cause = match (kind, answer) {
+        let cause = match (kind, result) {
             (RequestKind::Sleep, _) => return,
             (RequestKind::Recv(end), Ok(Done::Frame(Some(_)))) => {
-                let Some(frame) = observed.unread.get_mut(&end).and_then(VecDeque::pop_front)
+                let Some(message_id) = observed.unread.get_mut(&end).and_then(VecDeque::pop_front)
                 else {
                     return;
                 };
                 let step = Step::Read(by.thread.unwrap_or("main"));
-                observed.tell(now, &Seen::Frame { frame, step });
-                Cause::Frame(frame)
+                observed.notify(now, &RunActivity::Frame { frame: message_id, step });
+                Cause::Frame(message_id)
             }
             (RequestKind::Recv(_), _) => Cause::Other,
             (RequestKind::Busy(_), _) => {
-                observed.tell(now, &Seen::Ended { host, ticket });
+                observed.notify(now, &RunActivity::Ended { host, ticket });
                 before
             }
             (RequestKind::Other, _) => before,
         };
-        if cause_on(host).is_some() {
+        if current_cause(host).is_some() {
             RUNNING.set(Some((host, cause)));
         }
     }
@@ -252,7 +255,7 @@ impl Observation {
     /// Records that a task has abandoned a request. `inbox_len` returns the number of messages
     /// queued at an endpoint.
     #[cold]
-    pub fn abandoned(
+    pub fn on_abandon(
         &mut self,
         now: Time,
         host: usize,
@@ -265,11 +268,14 @@ impl Observation {
                 // A message that was already handed to the request is lost with it.
                 let waiting = inbox_len(end);
                 let unread = observed.unread.get_mut(&end).filter(|unread| unread.len() > waiting);
-                if let Some(frame) = unread.and_then(VecDeque::pop_front) {
-                    observed.tell(now, &Seen::Frame { frame, step: NEVER_READ });
+                if let Some(message_id) = unread.and_then(VecDeque::pop_front) {
+                    observed
+                        .notify(now, &RunActivity::Frame { frame: message_id, step: NEVER_READ });
                 }
             }
-            Some((RequestKind::Busy(_), _)) => observed.tell(now, &Seen::Ended { host, ticket }),
+            Some((RequestKind::Busy(_), _)) => {
+                observed.notify(now, &RunActivity::Ended { host, ticket })
+            }
             _ => {}
         }
     }

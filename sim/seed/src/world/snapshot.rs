@@ -4,28 +4,29 @@
 use std::collections::BTreeMap;
 
 use super::World;
-use super::scheduler::{Waiting, Waits};
-use super::sight::{HostSight, LastEvents, Sight};
+use super::scheduler::{PendingRequest, WaitReason};
+use super::snapshot_types::{HostSnapshot, LastEvents, Snapshot};
 
 impl World {
     /// Describes each blocked task and its wait reason.
     pub(crate) fn waiters(&self) -> Vec<String> {
-        let describe = |request: Waiting| {
+        let describe = |request: PendingRequest| {
             let host = self.env.hosts[request.host].name();
             let task = self.env.scheduler.task_name(request.task);
-            format!("{host}/{task} waits for {}", awaited(self, request))
+            format!("{host}/{task} waits for {}", describe_wait(self, request))
         };
         self.env.scheduler.waiting().map(describe).collect()
     }
 
     /// Returns the current state of all hosts and links.
-    pub(crate) fn sight(&self, phase: &str, last_events: &LastEvents) -> Sight {
+    pub(crate) fn snapshot(&self, phase: &str, last_events: &LastEvents) -> Snapshot {
         let mut waits: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for request in self.env.scheduler.waiting() {
-            waits.entry(request.task).or_default().push(awaited(self, request));
+            waits.entry(request.task).or_default().push(describe_wait(self, request));
         }
         let all = 0..self.env.hosts.len();
-        let hosts = all.clone().map(|host| host_sight(self, host, &waits, last_events)).collect();
+        let hosts =
+            all.clone().map(|host| host_snapshot(self, host, &waits, last_events)).collect();
         let name = |host: usize| self.env.hosts[host].name().to_string();
         let mut links = Vec::new();
         for from in all.clone() {
@@ -36,37 +37,37 @@ impl World {
                 }
             }
         }
-        Sight { at: self.now(), phase: phase.to_string(), hosts, links }
+        Snapshot { at: self.now(), phase: phase.to_string(), hosts, links }
     }
 }
 
-fn awaited(world: &World, request: Waiting) -> String {
+fn describe_wait(world: &World, request: PendingRequest) -> String {
     let peer = |end| world.env.hosts[world.network.peer_host(end)].name();
-    match request.waits {
-        Waits::Recv(end) => format!("a message from {}", peer(end)),
-        Waits::Send(end) => format!("room to send to {}", peer(end)),
-        Waits::Hold(thread) | Waits::Block(thread) => {
+    match request.reason {
+        WaitReason::Recv(end) => format!("a message from {}", peer(end)),
+        WaitReason::Send(end) => format!("room to send to {}", peer(end)),
+        WaitReason::Hold(thread) | WaitReason::Block(thread) => {
             format!("the thread {}", world.cpus.thread_name(request.host, thread))
         }
-        Waits::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
-        Waits::Sleep(_) => "a timer".into(),
-        Waits::Disk => "the disk".into(),
-        Waits::Dial => "a connection".into(),
-        Waits::Accept => "an incoming connection".into(),
-        Waits::Collection => "a garbage collection that it requested".into(),
-        Waits::Stop => "a stop request".into(),
+        WaitReason::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
+        WaitReason::Sleep(_) => "a timer".into(),
+        WaitReason::Disk => "the disk".into(),
+        WaitReason::Connect => "a connection".into(),
+        WaitReason::Accept => "an incoming connection".into(),
+        WaitReason::Collection => "a garbage collection that it requested".into(),
+        WaitReason::Stop => "a stop request".into(),
     }
 }
 
-fn host_sight(
+fn host_snapshot(
     world: &World,
     host: usize,
     waits: &BTreeMap<u64, Vec<String>>,
     last_events: &LastEvents,
-) -> HostSight {
+) -> HostSnapshot {
     let env = &world.env;
-    let machine = &env.hosts[host];
-    let state = match machine {
+    let host_state = &env.hosts[host];
+    let state = match host_state {
         m if m.has_refused() => "refuses",
         m if !m.is_powered() => "dark",
         m if !m.is_live() => "down",
@@ -77,16 +78,16 @@ fn host_sight(
     let mut tasks: BTreeMap<(String, String, String), u64> = BTreeMap::new();
     for id in env.scheduler.tasks_of(host) {
         let task = env.scheduler.task(id);
-        let what = waits.get(&id).map_or(String::new(), |all| all.join(", "));
-        let key = (task.thread_name().to_string(), task.name().to_string(), what);
+        let reason = waits.get(&id).map_or(String::new(), |all| all.join(", "));
+        let key = (task.thread_name().to_string(), task.name().to_string(), reason);
         *tasks.entry(key).or_default() += 1;
     }
     let now = env.now();
     let heap = world.memory.heap(host);
     let events = last_events.range((host, "", "")..).take_while(|((h, _, _), _)| *h == host);
-    HostSight {
-        name: machine.name().to_string(),
-        boots: machine.boot(),
+    HostSnapshot {
+        name: host_state.name().to_string(),
+        boots: host_state.boot(),
         state,
         clock: (world.clocks[host].model().mono(now).0, world.clocks.wall_error_ns(now, host)),
         tasks: tasks.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect(),
@@ -94,11 +95,11 @@ fn host_sight(
         connections: world.network.describe_connections(env, host),
         memory: (heap.live(), heap.garbage(), heap.peak()),
         claims: (heap.claimed().into_iter())
-            .map(|(what, (bytes, count))| (what.to_string(), bytes, count))
+            .map(|(reason, (bytes, count))| (reason.to_string(), bytes, count))
             .collect(),
         said: events
-            .map(|((_, source, word), (at, text))| {
-                (source.to_string(), word.to_string(), *at, text.clone())
+            .map(|((_, source, name), (at, text))| {
+                (source.to_string(), name.to_string(), *at, text.clone())
             })
             .collect(),
     }

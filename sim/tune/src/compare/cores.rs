@@ -10,27 +10,27 @@ use std::fs;
 use std::path::PathBuf;
 
 /// A snapshot of each thread's cumulative nanoseconds: `[running, waiting for a core]`.
-pub struct Threads(BTreeMap<PathBuf, [u64; 2]>);
+pub struct ThreadTimes(BTreeMap<PathBuf, [u64; 2]>);
 
-impl Threads {
+impl ThreadTimes {
     /// Reads the times of all threads of these pids. The result is empty if the kernel has no
     /// scheduler statistics.
-    pub fn of(processes: &[u32]) -> Threads {
-        let listed = processes.iter().flat_map(|id| fs::read_dir(format!("/proc/{id}/task")));
+    pub fn read(pids: &[u32]) -> ThreadTimes {
+        let listed = pids.iter().flat_map(|id| fs::read_dir(format!("/proc/{id}/task")));
         let read = |thread: fs::DirEntry| {
             let line = fs::read_to_string(thread.path().join("schedstat")).ok()?;
             let mut numbers = line.split(' ').map_while(|number| number.parse().ok());
             Some((thread.path(), [numbers.next()?, numbers.next()?]))
         };
-        Threads(listed.flatten().flatten().filter_map(read).collect())
+        ThreadTimes(listed.flatten().flatten().filter_map(read).collect())
     }
 
     /// Returns the `[running, waiting]` time of all threads since `before`, or `None` if no running
     /// time was recorded.
-    pub fn since(&self, before: &Threads) -> Option<[u64; 2]> {
-        let sum = |at: usize| {
-            let then = |thread| before.0.get(thread).map_or(0, |both| both[at]);
-            self.0.iter().map(|(thread, both)| both[at].saturating_sub(then(thread))).sum()
+    pub fn since(&self, before: &ThreadTimes) -> Option<[u64; 2]> {
+        let sum = |column: usize| {
+            let earlier = |thread| before.0.get(thread).map_or(0, |times| times[column]);
+            self.0.iter().map(|(thread, times)| times[column].saturating_sub(earlier(thread))).sum()
         };
         Some([sum(0), sum(1)]).filter(|[ran, _]| *ran > 0)
     }
@@ -43,11 +43,11 @@ mod tests {
     #[test]
     fn new_threads_count_in_full_and_exited_threads_are_ignored() {
         let threads = |all: &[(&str, [u64; 2])]| {
-            Threads(all.iter().map(|(name, both)| (PathBuf::from(name), *both)).collect())
+            ThreadTimes(all.iter().map(|(name, both)| (PathBuf::from(name), *both)).collect())
         };
         let before = threads(&[("stays", [100, 10]), ("ends", [900, 900])]);
         let after = threads(&[("stays", [130, 15]), ("begins", [7, 2])]);
         assert_eq!(after.since(&before), Some([37, 7]));
-        assert_eq!(Threads::of(&[]).since(&before), None);
+        assert_eq!(ThreadTimes::read(&[]).since(&before), None);
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::outcome::{Both, CompareResult, Row};
-use super::script::FIGURES;
+use super::outcome::{CompareResult, MetricComparison, PairedRuns};
+use super::script::METRICS;
 
 #[derive(Serialize)]
 struct CompareJson {
@@ -18,13 +18,13 @@ struct CompareJson {
 #[derive(Serialize)]
 struct TableJson {
     change: String,
-    figures: BTreeMap<&'static str, FigureJson>,
+    figures: BTreeMap<&'static str, MetricJson>,
     rate: RateJson,
     cores_ms: Option<CpuJson>,
 }
 
 #[derive(Serialize)]
-struct FigureJson {
+struct MetricJson {
     unit: &'static str,
     real: Vec<f64>,
     simulated: Vec<f64>,
@@ -52,27 +52,27 @@ impl CompareResult {
     /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
         kernel::json::line(&CompareJson {
-            links: self.links.word(),
+            links: self.links.name(),
             missed: self.missed(),
-            compared: self.all.iter().map(table).collect(),
-            profile: self.machine.text(""),
+            compared: self.tables.iter().map(table).collect(),
+            profile: self.profile.to_toml(""),
         })
     }
 }
 
-fn table(both: &Both) -> TableJson {
-    let figures = FIGURES.into_iter().zip(both.rows());
-    let [real, simulated] = both.rates();
+fn table(runs: &PairedRuns) -> TableJson {
+    let figures = METRICS.into_iter().zip(runs.rows());
+    let [real, simulated] = runs.rates();
     TableJson {
-        change: both.change.about(),
-        figures: figures.map(|((name, unit), row)| (name, figure(unit, row))).collect(),
+        change: runs.change.describe(),
+        figures: figures.map(|((name, unit), row)| (name, metric_json(unit, row))).collect(),
         rate: RateJson { real, simulated },
-        cores_ms: both.cores_ms().map(|[ran, waited]| CpuJson { ran, waited }),
+        cores_ms: runs.cores_ms().map(|[ran, waited]| CpuJson { ran, waited }),
     }
 }
 
-fn figure(unit: &'static str, row: Row) -> FigureJson {
-    let within = row.is_within();
-    let Row { real, simulated, spread, off, aim } = row;
-    FigureJson { unit, real, simulated, spread, off, aim, within }
+fn metric_json(unit: &'static str, row: MetricComparison) -> MetricJson {
+    let within = row.is_within_tolerance();
+    let MetricComparison { real, simulated, spread, error: off, tolerance: aim } = row;
+    MetricJson { unit, real, simulated, spread, off, aim, within }
 }

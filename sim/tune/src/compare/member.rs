@@ -14,7 +14,7 @@ use kernel::draw::Draws;
 use kernel::outcome::exit;
 use serde::{Deserialize, Serialize};
 
-use super::script::FILE;
+use super::script::SCENARIO_FILE;
 use kernel::error::Error;
 use kernel::session::Session;
 
@@ -34,12 +34,12 @@ pub struct MemberSpec {
 
 /// Builds the member list from two addresses per member: one for peers, then one for clients.
 pub fn members(me: u64, addresses: &[String]) -> Members {
-    let member = |(id, both): (u64, &[String])| Member::new(id, both[0].as_str(), both[1].as_str());
+    let member = |(id, pair): (u64, &[String])| Member::new(id, pair[0].as_str(), pair[1].as_str());
     Members { me, all: (1..).zip(addresses.chunks_exact(2)).map(member).collect() }
 }
 
 /// Exits this process when its stdin is closed, which happens however the parent terminates.
-pub fn end_with_parent() {
+pub fn exit_with_parent() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         std::process::exit(exit::INTERRUPTED);
@@ -47,7 +47,7 @@ pub fn end_with_parent() {
 }
 
 /// If `event` changes the node's role, prints the role and the event's text on one line.
-fn tell(event: &dyn Event) {
+fn print_role_change(event: &dyn Event) {
     if let Some(role) = event.role() {
         let _ = writeln!(io::stdout(), "{} {}", role.word, event.text());
     }
@@ -55,20 +55,20 @@ fn tell(event: &dyn Event) {
 
 /// Runs the node of the scenario in `dir` until the process is killed.
 pub fn serve(session: &Session, dir: &Path, spec: &MemberSpec) -> Result<(), Error> {
-    end_with_parent();
-    let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &[])?;
+    exit_with_parent();
+    let scenario = session.scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
     let boot = scenario.boot(session.registry, &Draws::new(0)).map_err(Error::data)?;
     let name = format!("n{}", spec.me);
-    let folder = dir.join(&name);
-    let failed = |why| Error::io(&folder, &why);
-    let machine = Machine::builder(&name, folder.clone())
-        .hears(tell)
+    let data_dir = dir.join(&name);
+    let failed = |why| Error::io(&data_dir, &why);
+    let machine = Machine::builder(&name, data_dir.clone())
+        .on_event(print_role_change)
         .slower_syncs(spec.syncs)
         .start()
         .map_err(failed)?;
     let node = boot(machine.host(), members(spec.me, &spec.addresses));
-    let (ends, ended) = std::sync::mpsc::channel();
-    machine.host().thread("main").spawn("node", async move { drop(ends.send(node.await)) });
-    let why = ended.recv().ok().and_then(Result::err);
+    let (result_tx, result_rx) = std::sync::mpsc::channel();
+    machine.host().thread("main").spawn("node", async move { drop(result_tx.send(node.await)) });
+    let why = result_rx.recv().ok().and_then(Result::err);
     Err(failed(why.unwrap_or_else(|| io::Error::other(machine.panics().join("; ")))))
 }

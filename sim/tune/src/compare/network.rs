@@ -16,7 +16,7 @@ use kernel::session::Session;
 use serde::{Deserialize, Serialize};
 
 /// The /24 prefix of the addresses inside the namespaces.
-const NET: &str = "10.77.0";
+const SUBNET: &str = "10.77.0";
 
 /// How members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +30,16 @@ pub enum Links {
 impl Links {
     /// Returns the requested mode, or an error if it is unavailable. By default, uses namespaces if
     /// they work, and otherwise loopback.
-    pub(crate) fn choose(session: &Session, asked: Option<Links>) -> Result<Links, Error> {
-        if asked == Some(Links::Loopback) {
+    pub(crate) fn choose(session: &Session, requested: Option<Links>) -> Result<Links, Error> {
+        if requested == Some(Links::Loopback) {
             return Ok(Links::Loopback);
         }
         let script = "ip link add name hub type bridge && ip link add name one type veth peer name two && \
                       nsenter --target $$ --net true";
-        match (done(Links::Namespaces.apart("sh").args(["-c", script])), asked) {
+        match (
+            run_command(Links::Namespaces.isolated_command("sh").args(["-c", script])),
+            requested,
+        ) {
             (Ok(()), _) => Ok(Links::Namespaces),
             (Err(why), Some(_)) => Err(Error::io(Path::new("--links namespaces"), &why)),
             (Err(why), None) => {
@@ -49,7 +52,7 @@ impl Links {
     }
 
     /// The mode's name, as `--links` accepts it.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Links::Namespaces => "namespaces",
             Links::Loopback => "loopback",
@@ -58,7 +61,7 @@ impl Links {
 
     /// Returns a command that runs `program` in a new network namespace, or directly in loopback
     /// mode.
-    pub(crate) fn apart(self, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn isolated_command(self, program: impl AsRef<OsStr>) -> Command {
         if self == Links::Loopback {
             return Command::new(program);
         }
@@ -70,7 +73,7 @@ impl Links {
 }
 
 /// Runs a command. If it fails, the error contains its stderr.
-fn done(command: &mut Command) -> io::Result<()> {
+fn run_command(command: &mut Command) -> io::Result<()> {
     let why = match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_string(),
@@ -84,59 +87,65 @@ pub struct Network {
     /// The peer address and then the client address of each member.
     pub addresses: Vec<String>,
     /// The IP address at which all members can reach this process.
-    pub hub: String,
+    pub bridge_ip: String,
     /// One process per namespace, which keeps the namespace alive while its member is down. They
     /// exit with this process.
-    keepers: Vec<Child>,
+    namespace_holders: Vec<Child>,
 }
 
 impl Network {
     /// Sets up the network for `members` members. This process must have been started by
-    /// [`Links::apart`].
+    /// [`Links::isolated_command`].
     pub fn new(links: Links, members: usize) -> io::Result<Network> {
         if links == Links::Loopback {
             return Ok(Network {
                 addresses: free_addresses(2 * members)?,
-                hub: "127.0.0.1".into(),
-                keepers: Vec::new(),
+                bridge_ip: "127.0.0.1".into(),
+                namespace_holders: Vec::new(),
             });
         }
-        let mut network =
-            Network { addresses: Vec::new(), hub: format!("{NET}.254"), keepers: Vec::new() };
-        let ip = |mut command: Command, line: &str| done(command.args(line.split(' ')));
+        let mut network = Network {
+            addresses: Vec::new(),
+            bridge_ip: format!("{SUBNET}.254"),
+            namespace_holders: Vec::new(),
+        };
+        let ip = |mut command: Command, line: &str| run_command(command.args(line.split(' ')));
         for line in [
             "link set lo up",
             "link add name hub up type bridge",
-            &format!("address add {NET}.254/24 dev hub"),
+            &format!("address add {SUBNET}.254/24 dev hub"),
         ] {
             ip(Command::new("ip"), line)?;
         }
         for n in 1..=members {
-            let mut keeper =
-                links.apart("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+            let mut holder = links
+                .isolated_command("cat")
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()?;
             // Once `cat` echoes a byte, it is running in the new namespace.
-            keeper.stdin.as_mut().expect("piped").write_all(b"\n")?;
-            keeper.stdout.as_mut().expect("piped").read_exact(&mut [0])?;
-            let cable = format!(
+            holder.stdin.as_mut().expect("piped").write_all(b"\n")?;
+            holder.stdout.as_mut().expect("piped").read_exact(&mut [0])?;
+            let add_veth = format!(
                 "link add name port{n} up master hub type veth peer name eth0 netns {}",
-                keeper.id()
+                holder.id()
             );
-            network.keepers.push(keeper);
-            ip(Command::new("ip"), &cable)?;
-            for line in ["link set eth0 up", &format!("address add {NET}.{n}/24 dev eth0")] {
-                ip(network.at(n - 1, "ip"), line)?;
+            network.namespace_holders.push(holder);
+            ip(Command::new("ip"), &add_veth)?;
+            for line in ["link set eth0 up", &format!("address add {SUBNET}.{n}/24 dev eth0")] {
+                ip(network.command_in(n - 1, "ip"), line)?;
             }
-            network.addresses.extend([7000, 8000].map(|port| format!("{NET}.{n}:{port}")));
+            network.addresses.extend([7000, 8000].map(|port| format!("{SUBNET}.{n}:{port}")));
         }
         Ok(network)
     }
 
     /// Returns a command that runs `program` in the namespace of `member`, which is a zero-based
     /// index.
-    pub fn at(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
-        let Some(keeper) = self.keepers.get(member) else { return Command::new(program) };
+    pub fn command_in(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
+        let Some(holder) = self.namespace_holders.get(member) else { return Command::new(program) };
         let mut command = Command::new("nsenter");
-        command.args(["--net", "--target", &keeper.id().to_string()]).arg(program);
+        command.args(["--net", "--target", &holder.id().to_string()]).arg(program);
         command
     }
 }

@@ -7,15 +7,15 @@ use kernel::study::column::figure;
 
 use super::config::CompareConfig;
 use super::network::Links;
-use super::script::{Change, Run};
+use super::script::{Change, RunMetrics};
 use crate::machine::Load;
 use crate::machine::constants::Constants;
 use crate::systems::Timing;
 
 /// The tolerance in the baseline, as a multiple of the spread.
-pub const SPREADS: f64 = 1.5;
+pub const BASELINE_TOLERANCE: f64 = 1.5;
 /// The tolerance after a change, as a fraction of the real value.
-pub const SHARE: f64 = 0.25;
+pub const CHANGE_TOLERANCE: f64 = 0.25;
 
 /// The result of a comparison.
 pub struct CompareResult {
@@ -26,15 +26,15 @@ pub struct CompareResult {
     pub(super) timing: Timing,
     pub(super) links: Links,
     /// The profile that the predictions are based on.
-    pub(super) machine: Constants,
+    pub(super) profile: Constants,
     /// The baseline, followed by each change.
-    pub(super) all: Vec<Both>,
+    pub(super) tables: Vec<PairedRuns>,
 }
 
 impl CompareResult {
     /// Whether the comparison was stopped before its first table was complete.
     pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.tables.is_empty()
     }
 
     /// Returns 0 if every metric is within its tolerance.
@@ -44,46 +44,50 @@ impl CompareResult {
 
     /// The number of metrics that are outside their tolerance.
     pub(super) fn missed(&self) -> usize {
-        self.all.iter().flat_map(Both::rows).filter(|row| !row.is_within()).count()
+        self.tables
+            .iter()
+            .flat_map(PairedRuns::rows)
+            .filter(|row| !row.is_within_tolerance())
+            .count()
     }
 }
 
 /// The real and the simulated runs of one configuration.
-pub struct Both {
+pub struct PairedRuns {
     /// How the configuration differs from the baseline.
     pub change: Change,
     /// The runs of real processes.
-    pub real: Vec<Run>,
+    pub real: Vec<RunMetrics>,
     /// One run per seed, starting at seed 0.
-    pub simulated: Vec<Run>,
+    pub simulated: Vec<RunMetrics>,
 }
 
 /// One metric's sorted values in the real and the simulated runs, and how they compare.
-pub struct Row {
+pub struct MetricComparison {
     pub real: Vec<f64>,
     pub simulated: Vec<f64>,
     /// The mean difference between two real runs.
     pub spread: f64,
     /// The simulated median minus the real median.
-    pub off: f64,
+    pub error: f64,
     /// The largest acceptable absolute `error`.
-    pub aim: f64,
+    pub tolerance: f64,
 }
 
-impl Row {
-    pub fn is_within(&self) -> bool {
-        self.off.abs() <= self.aim
+impl MetricComparison {
+    pub fn is_within_tolerance(&self) -> bool {
+        self.error.abs() <= self.tolerance
     }
 }
 
 /// Returns the sorted values of the metric at `index` in `runs`.
-fn column(runs: &[Run], at: usize) -> Vec<f64> {
-    sorted(runs.iter().map(|run| run.figures[at]).collect())
+fn column(runs: &[RunMetrics], index: usize) -> Vec<f64> {
+    sorted(runs.iter().map(|run| run.figures[index]).collect())
 }
 
-fn sorted(mut all: Vec<f64>) -> Vec<f64> {
-    all.sort_by(f64::total_cmp);
-    all
+fn sorted(mut values: Vec<f64>) -> Vec<f64> {
+    values.sort_by(f64::total_cmp);
+    values
 }
 
 pub fn median(sorted: &[f64]) -> f64 {
@@ -91,25 +95,31 @@ pub fn median(sorted: &[f64]) -> f64 {
 }
 
 /// Summarises the medians of `runs` in one line.
-pub fn line(runs: &[Run]) -> String {
-    let [p50, p99, without] = [0, 1, 2].map(|at| figure(median(&column(runs, at))));
-    format!("write p50 {p50} ms, p99 {p99} ms, no leader {without} ms")
+pub fn summary_line(runs: &[RunMetrics]) -> String {
+    let [p50, p99, no_leader] = [0, 1, 2].map(|index| figure(median(&column(runs, index))));
+    format!("write p50 {p50} ms, p99 {p99} ms, no leader {no_leader} ms")
 }
 
-impl Both {
-    pub fn rows(&self) -> [Row; 5] {
-        std::array::from_fn(|at| {
-            let real = column(&self.real, at);
-            let simulated = column(&self.simulated, at);
-            let apart: f64 =
+impl PairedRuns {
+    pub fn rows(&self) -> [MetricComparison; 5] {
+        std::array::from_fn(|index| {
+            let real = column(&self.real, index);
+            let simulated = column(&self.simulated, index);
+            let total_difference: f64 =
                 real.iter().flat_map(|a| real.iter().map(move |b| (a - b).abs())).sum();
-            let spread = apart / (real.len() * (real.len() - 1)) as f64;
-            let aim = if self.change == Change::default() {
-                SPREADS * spread
+            let spread = total_difference / (real.len() * (real.len() - 1)) as f64;
+            let tolerance = if self.change == Change::default() {
+                BASELINE_TOLERANCE * spread
             } else {
-                SHARE * median(&real)
+                CHANGE_TOLERANCE * median(&real)
             };
-            Row { off: median(&simulated) - median(&real), real, simulated, spread, aim }
+            MetricComparison {
+                error: median(&simulated) - median(&real),
+                real,
+                simulated,
+                spread,
+                tolerance,
+            }
         })
     }
 
@@ -123,7 +133,7 @@ impl Both {
     /// core.
     pub fn cores_ms(&self) -> Option<[f64; 2]> {
         let all: Vec<[f64; 2]> = self.real.iter().map(|run| run.cores_ms).collect::<Option<_>>()?;
-        Some([0, 1].map(|at| median(&sorted(all.iter().map(|both| both[at]).collect()))))
+        Some([0, 1].map(|index| median(&sorted(all.iter().map(|times| times[index]).collect()))))
     }
 }
 
@@ -136,12 +146,18 @@ mod tests {
     #[test]
     fn tolerance_follows_the_spread_in_the_baseline_and_is_a_quarter_after_a_change() {
         // The real runs differ pairwise by 2, 4 and 6, so the spread is 4.
-        let run = |figures| Run { figures, ..Run::default() };
+        let run = |figures| RunMetrics { figures, ..RunMetrics::default() };
         let real = [[98.0; 5], [104.0; 5], [100.0; 5]].map(run).to_vec();
         let simulated = vec![run([94.0, 106.1, 125.0, 74.0, 100.0])];
-        let mut both = Both { change: Change::default(), real, simulated };
-        assert_eq!(both.rows().map(|row| row.is_within()), [true, false, false, false, true]);
-        both.change.syncs = Duration::from_millis(8);
-        assert_eq!(both.rows().map(|row| row.is_within()), [true, true, true, false, true]);
+        let mut runs = PairedRuns { change: Change::default(), real, simulated };
+        assert_eq!(
+            runs.rows().map(|row| row.is_within_tolerance()),
+            [true, false, false, false, true]
+        );
+        runs.change.syncs = Duration::from_millis(8);
+        assert_eq!(
+            runs.rows().map(|row| row.is_within_tolerance()),
+            [true, true, true, false, true]
+        );
     }
 }

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The maximum number of delayed reads that are buffered per direction.
-const UNDER_WAY: usize = 4_096;
+const MAX_BUFFERED_READS: usize = 4_096;
 
 /// Starts a proxy on `host` that forwards to `to` for the lifetime of the process. Returns the
 /// proxy's address.
@@ -19,33 +19,33 @@ pub fn relay(host: &str, to: String, delay: Duration) -> io::Result<String> {
     let listener = TcpListener::bind((host, 0))?;
     let address = listener.local_addr()?.to_string();
     thread::spawn(move || {
-        for near in listener.incoming().flatten() {
+        for client in listener.incoming().flatten() {
             let to = to.clone();
-            thread::spawn(move || connect(&near, &to, delay));
+            thread::spawn(move || connect(&client, &to, delay));
         }
     });
     Ok(address)
 }
 
-fn connect(near: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
+fn connect(client: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
     thread::sleep(delay);
-    let far = TcpStream::connect(to);
+    let server = TcpStream::connect(to);
     thread::sleep(delay);
-    let far = far?;
-    near.set_nodelay(true)?;
-    far.set_nodelay(true)?;
+    let server = server?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
     thread::scope(|scope| {
-        scope.spawn(|| carry(near, &far, delay));
-        carry(&far, near, delay);
+        scope.spawn(|| forward(client, &server, delay));
+        forward(&server, client, delay);
     });
     Ok(())
 }
 
-fn carry(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
-    let (leaves, under_way) = sync_channel::<(Instant, Vec<u8>)>(UNDER_WAY);
+fn forward(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
+    let (sender, delayed) = sync_channel::<(Instant, Vec<u8>)>(MAX_BUFFERED_READS);
     thread::scope(|scope| {
         scope.spawn(move || {
-            for (due, bytes) in under_way {
+            for (due, bytes) in delayed {
                 thread::sleep(due.saturating_duration_since(Instant::now()));
                 if bytes.is_empty() || to.write_all(&bytes).is_err() {
                     break;
@@ -56,7 +56,7 @@ fn carry(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
         let mut buffer = vec![0; 64 << 10];
         loop {
             let length = from.read(&mut buffer).unwrap_or(0);
-            if leaves.send((Instant::now() + delay, buffer[..length].to_vec())).is_err()
+            if sender.send((Instant::now() + delay, buffer[..length].to_vec())).is_err()
                 || length == 0
             {
                 return;

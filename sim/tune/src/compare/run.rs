@@ -13,19 +13,19 @@ use kernel::session::Session;
 
 use super::config::CompareConfig;
 use super::network::Links;
-use super::outcome::{Both, CompareResult, line};
+use super::outcome::{CompareResult, PairedRuns, summary_line};
 use super::real::RealRun;
-use super::script::{Change, FILE, Run, Script};
+use super::script::{Change, RunMetrics, SCENARIO_FILE, Script};
 use crate::machine::constants::Constants;
-use crate::machine::load::has_node;
+use crate::machine::load::require_store_node;
 use crate::machine::{Load, MachineSpec};
 use crate::probe::disk::Scratch;
 use crate::probe::link::{Echo, free_addresses};
-use crate::probe::survey::{Plan, Survey};
+use crate::probe::survey::{Survey, SurveyConfig};
 use crate::systems::Timing;
 
 /// The maximum number of bytes that each measurement may write.
-const PROBED: Size = Size(320_000_000);
+const PROBE_BYTES: Size = Size(320_000_000);
 
 /// A comparison whose options have been validated.
 ///
@@ -35,7 +35,7 @@ pub struct Comparison<'a> {
     session: &'a Session,
     config: CompareConfig,
     timing: Timing,
-    machine: Constants,
+    profile: Constants,
     links: Links,
     dir: PathBuf,
 }
@@ -43,16 +43,16 @@ pub struct Comparison<'a> {
 impl<'a> Comparison<'a> {
     /// Validates `config`, and chooses how the members are connected.
     pub fn new(session: &'a Session, config: CompareConfig) -> Result<Comparison<'a>, Error> {
-        has_node(session)?;
-        let timing = (config.system.ours)(config.system.today(&config.now)?);
+        require_store_node(session)?;
+        let timing = (config.system.store_timing)(config.system.current_timing(&config.now)?);
         let machine = MachineSpec { profile: config.profile.clone(), ..MachineSpec::default() }
             .constants(session)?;
         let links = Links::choose(session, config.links)?;
-        let dir = config.dir.clone().unwrap_or_else(|| session.state("compare"));
+        let dir = config.dir.clone().unwrap_or_else(|| session.state_dir("compare"));
         if config.dir.is_none() {
             std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
         }
-        Ok(Comparison { session, config, timing, machine, links, dir })
+        Ok(Comparison { session, config, timing, profile: machine, links, dir })
     }
 
     /// The directory in which the members' logs are written.
@@ -63,33 +63,34 @@ impl<'a> Comparison<'a> {
     /// Runs all configurations. If `stop` interrupts it, the result contains the tables that were
     /// complete.
     pub fn run(self, stop: Stop<'_>) -> Result<CompareResult, Error> {
-        let Comparison { session, config, timing, mut machine, links, dir } = self;
+        let Comparison { session, config, timing, profile: mut machine, links, dir } = self;
         let script =
             Script { steady: config.steady, election: timing.election.max, kills: config.kills };
         let load = config.load;
         let logs = load.members * load.rate * load.value.0 * (script.duration().as_secs() + 1);
-        let scratch = Scratch::within(&dir, Size(PROBED.0 + logs), "--value, --rate or --steady")?;
+        let scratch =
+            Scratch::create_in(&dir, Size(PROBE_BYTES.0 + logs), "--value, --rate or --steady")?;
         // Use the same clients in every configuration, sized for the slowest one.
         let slowest =
-            Change { syncs: config.slower_syncs, links: config.slower_links }.of(&machine);
+            Change { syncs: config.slower_syncs, links: config.slower_links }.apply_to(&machine);
         let clients = load.clients(&slowest.hardware);
         write_atomically(
-            &scratch.path.join(FILE),
+            &scratch.path.join(SCENARIO_FILE),
             &script.scenario(&load, clients, config.system, timing),
         )?;
-        let mut all = Vec::new();
-        let ended = Runs { session, config: &config, scratch, script, links, stop }
-            .all(&mut machine, &mut all);
+        let mut tables = Vec::new();
+        let result = Runner { session, config: &config, scratch, script, links, stop }
+            .run_all(&mut machine, &mut tables);
         if !stop() {
-            ended?;
+            result?;
         }
         let load = Load { rate: clients.rate, ..load };
-        Ok(CompareResult { config, load, timing, links, machine, all })
+        Ok(CompareResult { config, load, timing, links, profile: machine, tables })
     }
 }
 
 /// The shared state of a comparison in progress.
-struct Runs<'a> {
+struct Runner<'a> {
     session: &'a Session,
     config: &'a CompareConfig,
     scratch: Scratch,
@@ -98,94 +99,98 @@ struct Runs<'a> {
     stop: Stop<'a>,
 }
 
-impl Runs<'_> {
+impl Runner<'_> {
     /// Runs the baseline and then each change, and appends each completed table to `tables`.
-    fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Error> {
+    fn run_all(&self, machine: &mut Constants, tables: &mut Vec<PairedRuns>) -> Result<(), Error> {
         let config = self.config;
-        let none = Change::default();
+        let baseline = Change::default();
         let mut changes = vec![
-            Change { syncs: config.slower_syncs, ..none },
-            Change { links: config.slower_links, ..none },
+            Change { syncs: config.slower_syncs, ..baseline },
+            Change { links: config.slower_links, ..baseline },
         ];
-        changes.retain(|change| *change != none);
+        changes.retain(|change| *change != baseline);
         let runs = (1 + changes.len() as u64) * config.runs;
-        let each = (self.script.boot() + self.script.duration()).as_secs() + 1;
+        let secs_per_run = (self.script.boot() + self.script.duration()).as_secs() + 1;
         self.session.note(&format!(
-            "{runs} real runs of {each} s each, about {} min in total\n",
-            (runs * each).div_ceil(60)
+            "{runs} real runs of {secs_per_run} s each, about {} min in total\n",
+            (runs * secs_per_run).div_ceil(60)
         ));
-        self.put(machine)?;
+        self.write_profile(machine)?;
         let real = match config.profile {
-            Some(_) => self.real_runs(none)?,
-            None => self.measuring(machine)?,
+            Some(_) => self.real_runs(baseline)?,
+            None => self.probe_and_run_baseline(machine)?,
         };
-        all.push(Both { change: none, real, simulated: self.simulated(machine)? });
+        tables.push(PairedRuns { change: baseline, real, simulated: self.simulate(machine)? });
         for change in changes {
-            let simulated = self.simulated(&change.of(machine))?;
-            self.session.note(&format!("{}: predicted {}\n", change.about(), line(&simulated)));
-            all.push(Both { change, real: self.real_runs(change)?, simulated });
+            let simulated = self.simulate(&change.apply_to(machine))?;
+            self.session.note(&format!(
+                "{}: predicted {}\n",
+                change.describe(),
+                summary_line(&simulated)
+            ));
+            tables.push(PairedRuns { change, real: self.real_runs(change)?, simulated });
         }
         Ok(())
     }
 
     /// Performs the baseline's real runs. The host is measured before each one, because its
     /// performance varies from minute to minute.
-    fn measuring(&self, machine: &mut Constants) -> Result<Vec<Run>, Error> {
+    fn probe_and_run_baseline(&self, machine: &mut Constants) -> Result<Vec<RunMetrics>, Error> {
         let peers = free_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
-        let _echo = Echo::at(&peers[0])?;
+        let _echo = Echo::listen(&peers[0])?;
         let Load { members, value, rate } = self.config.load;
-        let plan = Plan {
+        let plan = SurveyConfig {
             scratch: Some(&self.scratch),
             writers: members,
             peers: &peers,
-            bytes: PROBED,
+            bytes: PROBE_BYTES,
             value,
             rate,
         };
         let mut survey = Survey::default();
         let mut real = Vec::new();
         for run in 0..self.config.runs {
-            survey.latencies(&plan, self.config.steady / 2, self.stop)?;
+            survey.measure_latencies(&plan, self.config.steady / 2, self.stop)?;
             real.push(self.real_run(Change::default(), run)?);
         }
-        survey.bandwidths(&plan, Duration::from_secs(1), self.stop)?;
-        survey.enter(&plan, machine)?;
+        survey.measure_bandwidths(&plan, Duration::from_secs(1), self.stop)?;
+        survey.update_profile(&plan, machine)?;
         Ok(real)
     }
 
-    fn real_runs(&self, change: Change) -> Result<Vec<Run>, Error> {
+    fn real_runs(&self, change: Change) -> Result<Vec<RunMetrics>, Error> {
         (0..self.config.runs).map(|run| self.real_run(change, run)).collect()
     }
 
-    fn real_run(&self, change: Change, run: u64) -> Result<Run, Error> {
-        self.goes_on()?;
+    fn real_run(&self, change: Change, run: u64) -> Result<RunMetrics, Error> {
+        self.check_interrupt()?;
         let spec = RealRun { script: self.script, change, between: self.links };
-        let figures = spec.in_a_process(&self.scratch.path, self.stop)?;
+        let metrics = spec.run_in_child(&self.scratch.path, self.stop)?;
         self.session.note(&format!(
             "{}: real run {} of {}: {}\n",
-            change.about(),
+            change.describe(),
             run + 1,
             self.config.runs,
-            line(&[figures])
+            summary_line(&[metrics])
         ));
-        Ok(figures)
+        Ok(metrics)
     }
 
-    fn simulated(&self, machine: &Constants) -> Result<Vec<Run>, Error> {
-        self.put(machine)?;
-        let one = |seed| {
-            self.goes_on()
+    fn simulate(&self, machine: &Constants) -> Result<Vec<RunMetrics>, Error> {
+        self.write_profile(machine)?;
+        let run_seed = |seed| {
+            self.check_interrupt()
                 .and_then(|()| self.script.simulate(self.session, &self.scratch.path, seed))
         };
-        (0..self.config.runs).map(one).collect()
+        (0..self.config.runs).map(run_seed).collect()
     }
 
     /// Writes the profile that the scenario uses.
-    fn put(&self, machine: &Constants) -> Result<(), Error> {
-        write_atomically(&self.scratch.path.join("machine.toml"), &machine.text(""))
+    fn write_profile(&self, machine: &Constants) -> Result<(), Error> {
+        write_atomically(&self.scratch.path.join("machine.toml"), &machine.to_toml(""))
     }
 
-    fn goes_on(&self) -> Result<(), Error> {
+    fn check_interrupt(&self) -> Result<(), Error> {
         if (self.stop)() { Err(Error::new(exit::INTERRUPTED, "interrupted")) } else { Ok(()) }
     }
 }

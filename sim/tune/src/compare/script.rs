@@ -19,9 +19,9 @@ use kernel::error::Error;
 use kernel::session::Session;
 
 /// The file name of the generated scenario.
-pub const FILE: &str = "compared.toml";
+pub const SCENARIO_FILE: &str = "compared.toml";
 /// The name and unit of each metric. `no_leader` is the time without a leader per kill.
-pub const FIGURES: [(&str, &str); 5] = [
+pub const METRICS: [(&str, &str); 5] = [
     ("write_p50", "ms"),
     ("write_p99", "ms"),
     ("no_leader", "ms"),
@@ -31,8 +31,8 @@ pub const FIGURES: [(&str, &str); 5] = [
 
 /// The measurements of one run.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct Run {
-    /// The values of [`FIGURES`], in the same order.
+pub struct RunMetrics {
+    /// The values of [`METRICS`], in the same order.
     pub figures: [f64; 5],
     /// The acknowledged writes per second before the first kill.
     pub rate: f64,
@@ -63,15 +63,15 @@ pub struct Change {
 
 impl Change {
     /// Returns the profile `machine` with these delays added.
-    pub fn of(&self, machine: &Constants) -> Constants {
+    pub fn apply_to(&self, machine: &Constants) -> Constants {
         let origin = "The baseline value plus the added delay.";
         machine
-            .with_syncs(origin, |ns| ns + nanos(self.syncs))
-            .with_links(origin, |ns| ns + nanos(self.links))
+            .map_fsync_latency(origin, |ns| ns + nanos(self.syncs))
+            .map_link_latency(origin, |ns| ns + nanos(self.links))
     }
 
     /// A short description for the output.
-    pub fn about(&self) -> String {
+    pub fn describe(&self) -> String {
         match (self.syncs, self.links) {
             (Duration::ZERO, Duration::ZERO) => "baseline".to_string(),
             (syncs, Duration::ZERO) => format!("fsyncs {} slower", show(syncs)),
@@ -87,18 +87,18 @@ impl Script {
     }
 
     /// How long a killed member stays down.
-    pub fn down(&self) -> Duration {
+    pub fn downtime(&self) -> Duration {
         3 * self.election
     }
 
     /// The time from the start of the load phase to kill `number`, which is zero-based.
-    pub fn kill(&self, number: u32) -> Duration {
-        self.steady + number * (self.down() + self.election + Duration::from_millis(500))
+    pub fn kill_time(&self, number: u32) -> Duration {
+        self.steady + number * (self.downtime() + self.election + Duration::from_millis(500))
     }
 
     /// The duration of the load phase.
     pub fn duration(&self) -> Duration {
-        self.kill(self.kills)
+        self.kill_time(self.kills)
     }
 
     /// Returns the text of the scenario file.
@@ -110,16 +110,17 @@ impl Script {
         timing: Timing,
     ) -> String {
         let [boot, duration, down, heartbeat, tick] =
-            [self.boot(), self.duration(), self.down(), timing.heartbeat, timing.tick].map(show);
-        let tables = load.tables(clients, 100_000_000);
+            [self.boot(), self.duration(), self.downtime(), timing.heartbeat, timing.tick]
+                .map(show);
+        let tables = load.scenario_tables(clients, 100_000_000);
         let election = show_span(timing.election);
         let kill = |number| {
-            let when = show(self.kill(number));
+            let when = show(self.kill_time(number));
             format!(
                 "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
             )
         };
-        let own = system.config_lines();
+        let system_config = system.config_lines();
         let kills: String = (0..self.kills).map(kill).collect();
         format!(
             r#"title = "Steady writes, then leaders are killed"
@@ -131,17 +132,17 @@ duration = "{duration}"
 election_timeout = "{election}"
 tick = "{tick}"
 snapshot_every = 1000000000
-{own}{kills}"#
+{system_config}{kills}"#
         )
     }
 
     /// Simulates one seed of the scenario in `dir`, and returns its metrics.
-    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Run, Error> {
+    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<RunMetrics, Error> {
         let run = |duration: Duration| {
             let sets = [("duration".to_string(), show(duration))];
-            let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &sets)?;
+            let scenario = session.scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
             let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
-            let outcome = outcome.map_err(|why| Error::unrun("compare", why))?;
+            let outcome = outcome.map_err(|why| Error::run_failed("compare", why))?;
             let text = format!(
                 "the simulation of seed {seed} ended with verdict `{}`",
                 outcome.verdict.word()
@@ -153,21 +154,25 @@ snapshot_every = 1000000000
             }
         };
         let steady = run(self.steady)?;
-        let whole = run(self.duration())?;
-        let of = |outcome: &Outcome, word: &str| {
-            let number = outcome.measure(word).map(|measure| measure.number());
+        let full = run(self.duration())?;
+        let metric = |outcome: &Outcome, name: &str| {
+            let number = outcome.measure(name).map(|measure| measure.number());
             number.ok_or_else(|| {
-                Error::data(format!("seed {seed} has no value for the metric `{word}`"))
+                Error::data(format!("seed {seed} has no value for the metric `{name}`"))
             })
         };
         let figures = [
-            of(&steady, "write_p50")?,
-            of(&steady, "write_p99")?,
-            of(&whole, "no_leader_total")?
-                / whole.faults.iter().map(|fault| fault.fired).sum::<u64>().max(1) as f64,
-            of(&whole, "elections")?,
-            of(&whole, "wal_bytes_max")? / 1e3,
+            metric(&steady, "write_p50")?,
+            metric(&steady, "write_p99")?,
+            metric(&full, "no_leader_total")?
+                / full.faults.iter().map(|fault| fault.fired).sum::<u64>().max(1) as f64,
+            metric(&full, "elections")?,
+            metric(&full, "wal_bytes_max")? / 1e3,
         ];
-        Ok(Run { figures, rate: of(&steady, "acks")? / self.steady.as_secs_f64(), cores_ms: None })
+        Ok(RunMetrics {
+            figures,
+            rate: metric(&steady, "acks")? / self.steady.as_secs_f64(),
+            cores_ms: None,
+        })
     }
 }

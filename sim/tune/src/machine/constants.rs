@@ -42,13 +42,13 @@ impl Constants {
     pub fn load(session: &Session, name: &str) -> Result<Constants, Error> {
         if !host::text::is_toml(name) {
             let file = format!("{name}.toml");
-            let is_word = session.library.profile_text(name).is_ok();
-            if !is_word && Path::new(&file).is_file() {
+            let is_profile_name = session.library.profile_text(name).is_ok();
+            if !is_profile_name && Path::new(&file).is_file() {
                 return Err(Error::usage(format!(
                     "--profile: give the file name with its extension: `{file}`"
                 )));
             }
-            if !is_word && Path::new(name).is_file() {
+            if !is_profile_name && Path::new(name).is_file() {
                 return Err(Error::usage(format!(
                     "--profile: `{name}` is not a .toml file; to make a profile from the output \
                      of fio or ping, use `probe --fio` or `probe --ping`"
@@ -88,9 +88,10 @@ impl Constants {
             },
         };
         let order = Hardware::fields();
-        let place = |name: &str| order.iter().position(|f| f.name == name).unwrap_or(order.len());
+        let position =
+            |name: &str| order.iter().position(|f| f.name == name).unwrap_or(order.len());
         let mut all: Vec<Constant> = profile.constants.iter().map(|c| constant(&c.name)).collect();
-        all.sort_by_key(|c| (place(&c.name), c.name.clone()));
+        all.sort_by_key(|c| (position(&c.name), c.name.clone()));
         Ok(Constants { all, hardware: profile.hardware })
     }
 
@@ -117,17 +118,17 @@ impl Constants {
 
     /// Returns a copy with `change` applied to each quantile of the one-way link latency, in
     /// nanoseconds.
-    pub fn with_links(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
-        let mut other = self.clone();
-        other.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
-        other
+    pub fn map_link_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+        let mut copy = self.clone();
+        copy.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
+        copy
     }
 
     /// Returns a copy with `change` applied to each quantile of the fsync latency, in nanoseconds.
-    pub fn with_syncs(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
-        let mut other = self.clone();
-        other.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
-        other
+    pub fn map_fsync_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+        let mut copy = self.clone();
+        copy.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
+        copy
     }
 
     /// Looks up a constant by name.
@@ -136,8 +137,8 @@ impl Constants {
     }
 
     /// Returns the text of the profile file, with `header` as a leading comment.
-    pub fn text(&self, head: &str) -> String {
-        let mut out: String = head.lines().map(|line| format!("# {line}\n")).collect();
+    pub fn to_toml(&self, header: &str) -> String {
+        let mut out: String = header.lines().map(|line| format!("# {line}\n")).collect();
         for Constant { name, value, about, origin, fitted_on } in &self.all {
             let rows: Vec<String> = fitted_on.iter().map(|row| toml_string(row)).collect();
             out += &format!(
@@ -168,9 +169,9 @@ mod tests {
     #[test]
     fn profile_round_trips_through_toml() {
         let first = read(SSD_LAN).unwrap();
-        let again = read(&first.text("A copy.")).unwrap();
+        let again = read(&first.to_toml("A copy.")).unwrap();
         assert_eq!(first.all, again.all);
-        assert!(first.text("A copy.").starts_with("# A copy.\n\n[link_latency]\n"));
+        assert!(first.to_toml("A copy.").starts_with("# A copy.\n\n[link_latency]\n"));
     }
 
     #[test]
@@ -189,7 +190,7 @@ mod tests {
         fn any_origin_round_trips_through_toml(origin in "\\PC{0,20}[\\x00-\\x7f]{0,9}") {
             let mut all = read(SSD_LAN).unwrap();
             all.set("cores", "3", &origin);
-            let again = read(&all.text("")).unwrap();
+            let again = read(&all.to_toml("")).unwrap();
             let found = again.all.iter().find(|c| c.name == "cores").unwrap();
             prop_assert_eq!(&found.origin, &origin);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use host::unit::nanos;
 use kernel::profile::Hardware;
 
-use super::shape::{self, ALL, HALF, P99};
+use super::shape::{self, P50, P99, P100};
 
 /// Returns the round-trip time between two hosts at quantile `p`, in parts per million.
 pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
@@ -13,21 +13,21 @@ pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
 }
 
 /// Returns the fsync latency at quantile `p`, in parts per million.
-pub fn sync(machine: &Hardware, p: u32) -> Duration {
+pub fn fsync_latency(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(machine.disk_sync.at_ppm(u64::from(p)))
 }
 
 /// Summarises the round-trip time and the fsync latency in one line.
-pub fn about(machine: &Hardware) -> String {
-    let told = |of: fn(&Hardware, u32) -> Duration| {
-        let [p50, p99, worst] = [HALF, P99, ALL].map(|p| time(nanos(of(machine, p))));
-        format!("{p50} (p99 {p99}, max {worst})")
+pub fn describe_latencies(machine: &Hardware) -> String {
+    let percentiles = |latency: fn(&Hardware, u32) -> Duration| {
+        let [p50, p99, max] = [P50, P99, P100].map(|p| format_ns(nanos(latency(machine, p))));
+        format!("{p50} (p99 {p99}, max {max})")
     };
-    format!("round trip {}, fsync {}", told(round_trip), told(sync))
+    format!("round trip {}, fsync {}", percentiles(round_trip), percentiles(fsync_latency))
 }
 
 /// Formats nanoseconds in a suitable unit, to three significant digits.
-pub fn time(ns: u64) -> String {
+pub fn format_ns(ns: u64) -> String {
     let (number, unit) = match ns {
         0..1_000 => return format!("{ns} ns"),
         1_000..1_000_000 => (ns as f64 / 1e3, "us"),
@@ -46,8 +46,8 @@ mod tests {
 
     #[test]
     fn times_have_three_significant_digits() {
-        let told = [999, 60_000, 1_234_000, 30_040_000, 123_456_789, 100_000_000, 2_000_000_000];
-        let said = ["999 ns", "60 us", "1.23 ms", "30 ms", "123 ms", "100 ms", "2 s"];
-        assert_eq!(told.map(time), said);
+        let inputs = [999, 60_000, 1_234_000, 30_040_000, 123_456_789, 100_000_000, 2_000_000_000];
+        let expected = ["999 ns", "60 us", "1.23 ms", "30 ms", "123 ms", "100 ms", "2 s"];
+        assert_eq!(inputs.map(format_ns), expected);
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use host::unit::{Size, parse_duration_for, show, show_size};
 use kernel::profile::Hardware;
 
-use super::latency::{round_trip, sync};
-use super::shape::{HALF, P99};
+use super::latency::{fsync_latency, round_trip};
+use super::shape::{P50, P99};
 use kernel::error::Error;
 use kernel::session::Session;
 
@@ -39,7 +39,7 @@ pub struct Clients {
     /// The number of clients.
     pub count: u64,
     /// The mean interval between one client's writes.
-    pub pace: Duration,
+    pub interval: Duration,
     /// The total writes per second. It is lower than requested if that would need more than
     /// `CLIENTS_MAX` clients.
     pub rate: u64,
@@ -47,28 +47,30 @@ pub struct Clients {
 
 impl Load {
     /// A short description for the output.
-    pub(crate) fn about(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         format!("{} members, writes of {} at {}/s", self.members, show_size(self.value), self.rate)
     }
 
     /// Computes the clients that this load needs on the given hardware.
     pub(crate) fn clients(&self, machine: &Hardware) -> Clients {
-        let moved = |bytes: u64, speed: u64| bytes as f64 / speed as f64;
-        let transfer = moved(self.value.0 * self.members, machine.link_bandwidth.0)
-            + moved(self.value.0, machine.disk_write_bandwidth.0);
+        let transfer_secs = |bytes: u64, bandwidth: u64| bytes as f64 / bandwidth as f64;
+        let transfer = transfer_secs(self.value.0 * self.members, machine.link_bandwidth.0)
+            + transfer_secs(self.value.0, machine.disk_write_bandwidth.0);
         // A write takes two round trips and two fsyncs (its own and the previous one). Add a 50%
         // margin.
-        let write =
-            |p| 3.0 * ((round_trip(machine, p) + sync(machine, p)).as_secs_f64() + transfer);
-        let rate = self.rate.min((CLIENTS_MAX as f64 / write(HALF)) as u64).max(1);
-        let count = ((rate as f64 * write(P99)).ceil() as u64).clamp(rate.min(4), CLIENTS_MAX);
-        Clients { count, pace: Duration::from_micros(count * 1_000_000 / rate), rate }
+        let write_secs = |p| {
+            3.0 * ((round_trip(machine, p) + fsync_latency(machine, p)).as_secs_f64() + transfer)
+        };
+        let rate = self.rate.min((CLIENTS_MAX as f64 / write_secs(P50)) as u64).max(1);
+        let count = ((rate as f64 * write_secs(P99)).ceil() as u64).clamp(rate.min(4), CLIENTS_MAX);
+        Clients { count, interval: Duration::from_micros(count * 1_000_000 / rate), rate }
     }
 
     /// Returns the scenario's TOML tables for this cluster and a total of `writes` writes. The text
     /// ends in `[cluster.config]`, so the caller can append more of its keys.
-    pub(crate) fn tables(&self, clients: Clients, writes: u64) -> String {
-        let [soonest, pace, latest] = [3, 4, 5].map(|quarters| show(clients.pace * quarters / 4));
+    pub(crate) fn scenario_tables(&self, clients: Clients, writes: u64) -> String {
+        let [soonest, pace, latest] =
+            [3, 4, 5].map(|quarters| show(clients.interval * quarters / 4));
         let count = clients.count;
         let value = show_size(self.value);
         let members = self.members;
@@ -100,21 +102,20 @@ max_value = "{VALUE_MAX}B"
 }
 
 /// Fails if this program's registry does not have the store node.
-pub fn has_node(session: &Session) -> Result<(), Error> {
-    let lacks = || {
+pub fn require_store_node(session: &Session) -> Result<(), Error> {
+    let missing = || {
         Error::usage(format!(
             "this command needs the node `{NODE}`, which this program does not include"
         ))
     };
-    session.registry.node(NODE).map(drop).ok_or_else(lacks)
+    session.registry.node(NODE).map(drop).ok_or_else(missing)
 }
 
 /// Parses a duration, which must be between `min_ms` and `max_ms` milliseconds.
-pub fn parse_time_within(text: &str, least_ms: u64, most_ms: u64) -> Result<Duration, String> {
-    let [least, most] = [least_ms, most_ms].map(Duration::from_millis);
+pub fn parse_time_within(text: &str, min_ms: u64, max_ms: u64) -> Result<Duration, String> {
+    let [min, max] = [min_ms, max_ms].map(Duration::from_millis);
     let allowed =
-        Some(parse_duration_for(text, (least, most))?).filter(|time| (least..=most).contains(time));
-    allowed.ok_or_else(|| {
-        format!("`{text}` is out of range; allowed: {} to {}", show(least), show(most))
-    })
+        Some(parse_duration_for(text, (min, max))?).filter(|time| (min..=max).contains(time));
+    allowed
+        .ok_or_else(|| format!("`{text}` is out of range; allowed: {} to {}", show(min), show(max)))
 }

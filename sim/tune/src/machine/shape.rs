@@ -19,15 +19,15 @@ use std::time::Duration;
 use host::unit::{Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse_ratio, show};
 
 /// The quantiles that a completed distribution always has, in parts per million.
-const TOLD: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
+const STANDARD_QUANTILES: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
 /// The median, in parts per million.
-pub const HALF: u32 = 500_000;
+pub const P50: u32 = 500_000;
 /// The 99th percentile, in parts per million.
 pub const P99: u32 = 990_000;
 /// The 99.9th percentile, in parts per million.
 pub const P999: u32 = 999_000;
 /// The maximum, in parts per million.
-pub const ALL: u32 = 1_000_000;
+pub const P100: u32 = 1_000_000;
 
 /// How quantiles outside the known range are extrapolated from the base distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,33 +35,36 @@ pub enum Tail {
     /// Keep the base's ratios between quantiles. Used for fsyncs.
     Factor,
     /// Keep the base's differences between quantiles. Used for links.
-    Amount,
+    Offset,
 }
 
 /// The known quantiles of a distribution, as a map from parts per million to nanoseconds. The
 /// values never decrease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known(BTreeMap<u32, u64>);
+pub struct KnownQuantiles(BTreeMap<u32, u64>);
 
-impl Known {
+impl KnownQuantiles {
     /// Parses a median (`2ms`), a uniform range (`1ms..3ms`) or percentiles (`p50 2ms, p99 40ms`).
-    pub fn parse(text: &str, (least, most): (Duration, Duration)) -> Result<Known, String> {
+    pub fn parse(text: &str, (min, max): (Duration, Duration)) -> Result<KnownQuantiles, String> {
         let mut known = BTreeMap::new();
         let bounded = |text: &str| match parse_duration(text)? {
-            d if d < least || d > most => {
-                let least = show(least);
-                let most = show(most);
-                Err(format!("`{}` is out of range; allowed: {least} to {most}", text.trim()))
+            d if d < min || d > max => {
+                let min = show(min);
+                let max = show(max);
+                Err(format!("`{}` is out of range; allowed: {min} to {max}", text.trim()))
             }
             d => Ok(nanos(d)),
         };
         if let Some((low, high)) = text.split_once("..") {
             parse_quantiles(text)?;
-            let even = Known::of([(0, bounded(low)?), (ALL, bounded(high)?)]).whole();
-            return Ok(Known::of(TOLD.map(|p| (p, even.at_ppm(u64::from(p))))));
+            let uniform = KnownQuantiles::from_points([(0, bounded(low)?), (P100, bounded(high)?)])
+                .to_quantiles();
+            return Ok(KnownQuantiles::from_points(
+                STANDARD_QUANTILES.map(|p| (p, uniform.at_ppm(u64::from(p)))),
+            ));
         }
         if !text.trim_start().starts_with(['p', 'P']) {
-            return Ok(Known(BTreeMap::from([(HALF, bounded(text)?)])));
+            return Ok(KnownQuantiles(BTreeMap::from([(P50, bounded(text)?)])));
         }
         for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
             let rest = part.strip_prefix(['p', 'P']).unwrap_or_default();
@@ -80,7 +83,7 @@ impl Known {
             }
             known.insert(ppm, ns);
         }
-        Ok(Known(known))
+        Ok(KnownQuantiles(known))
     }
 
     /// Collects quantiles in any order. A value that is below that of a lower quantile is raised to
@@ -88,65 +91,71 @@ impl Known {
     ///
     /// # Panics
     /// If `points` is empty.
-    pub fn of(points: impl IntoIterator<Item = (u32, u64)>) -> Known {
+    pub fn from_points(points: impl IntoIterator<Item = (u32, u64)>) -> KnownQuantiles {
         let mut all: BTreeMap<u32, u64> = points.into_iter().collect();
-        let mut most: u64 = 0;
+        let mut max: u64 = 0;
         assert!(!all.is_empty(), "at least one quantile is known");
         for ns in all.values_mut() {
-            most = most.max(*ns);
-            *ns = most;
+            max = max.max(*ns);
+            *ns = max;
         }
-        Known(all)
+        KnownQuantiles(all)
     }
 
     /// Fills in the lower quantiles from `base`, if only a longer tail is known: the first known
     /// quantile must be at or above `from`, and its value at least the base's. Otherwise returns
     /// `self` unchanged.
-    pub fn on_top_of(self, from: u32, base: impl Fn(u32) -> u64) -> Known {
-        let ((first, ns), _) = self.ends();
+    pub fn with_base_below(self, from: u32, base: impl Fn(u32) -> u64) -> KnownQuantiles {
+        let ((first, ns), _) = self.first_and_last();
         if first < from || ns < base(first) {
             return self;
         }
-        Known::of(TOLD.into_iter().filter(|p| *p < first).map(|p| (p, base(p))).chain(self.0))
+        KnownQuantiles::from_points(
+            STANDARD_QUANTILES
+                .into_iter()
+                .filter(|p| *p < first)
+                .map(|p| (p, base(p)))
+                .chain(self.0),
+        )
     }
 
     /// Adds a median to these round-trip times if they have none. It is derived from the base's
     /// one-way latency.
-    pub fn with_median(mut self, way: &Quantiles) -> Known {
-        let median = self.completed(&way.map(|ns| 2 * ns), Tail::Amount).at_ppm(u64::from(HALF));
-        self.0.insert(HALF, median);
+    pub fn with_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
+        let median = self.completed(&one_way.map(|ns| 2 * ns), Tail::Offset).at_ppm(u64::from(P50));
+        self.0.insert(P50, median);
         self
     }
 
     /// Converts round-trip times, which must include the median, to one-way latencies. Values up to
     /// the median are halved. A slower round trip is assumed to be delayed in only one direction,
     /// so a one-way trip gets all of the extra delay, half as often.
-    pub fn one_way(&self) -> Known {
-        let half = self.0[&HALF] / 2;
-        Known::of(
+    pub fn one_way(&self) -> KnownQuantiles {
+        let half = self.0[&P50] / 2;
+        KnownQuantiles::from_points(
             self.0
                 .iter()
-                .map(|(p, ns)| if *p > HALF { (p.midpoint(ALL), ns - half) } else { (*p, ns / 2) }),
+                .map(|(p, ns)| if *p > P50 { (p.midpoint(P100), ns - half) } else { (*p, ns / 2) }),
         )
     }
 
     /// Returns the full distribution, with the missing quantiles derived from `base`.
     pub fn completed(&self, base: &Quantiles, tail: Tail) -> Quantiles {
         let mut all = self.0.clone();
-        if tail == Tail::Amount && self.0.len() > 1 && !all.contains_key(&ALL) {
-            let (first, last) = self.ends();
+        if tail == Tail::Offset && self.0.len() > 1 && !all.contains_key(&P100) {
+            let (first, last) = self.first_and_last();
             let jitter = last.1 - first.1;
-            all.insert(ALL, last.1 + jitter.max(beyond(base, last, ALL, tail) - last.1));
+            all.insert(P100, last.1 + jitter.max(extrapolate(base, last, P100, tail) - last.1));
         }
-        let known = Known(all.clone());
-        for p in TOLD {
-            all.entry(p).or_insert_with(|| known.at(p, base, tail));
+        let known = KnownQuantiles(all.clone());
+        for p in STANDARD_QUANTILES {
+            all.entry(p).or_insert_with(|| known.estimate(p, base, tail));
         }
-        Known(all).whole()
+        KnownQuantiles(all).to_quantiles()
     }
 
     /// Converts to a distribution. The minimum (p0) and the maximum (p100) must be known.
-    pub fn whole(&self) -> Quantiles {
+    pub fn to_quantiles(&self) -> Quantiles {
         let points = self.0.iter().map(|(p, ns)| {
             let p = host::unit::show_ratio(Ratio(*p));
             format!("p{} {}", p.trim_end_matches('%'), show(Duration::from_nanos(*ns)))
@@ -155,7 +164,7 @@ impl Known {
         parse_quantiles(&text).expect("the quantiles increase from p0 to p100")
     }
 
-    fn ends(&self) -> ((u32, u64), (u32, u64)) {
+    fn first_and_last(&self) -> ((u32, u64), (u32, u64)) {
         let pair = |(p, ns): (&u32, &u64)| (*p, *ns);
         let first = self.0.first_key_value();
         let last = self.0.last_key_value();
@@ -163,43 +172,45 @@ impl Known {
     }
 
     /// Estimates an unknown quantile by interpolation or extrapolation.
-    fn at(&self, p: u32, base: &Quantiles, tail: Tail) -> u64 {
+    fn estimate(&self, p: u32, base: &Quantiles, tail: Tail) -> u64 {
         let below = self.0.range(..p).next_back().map(|(p, ns)| (*p, *ns));
         let above = self.0.range(p..).next().map(|(p, ns)| (*p, *ns));
         match (below, above) {
             (Some((a, from)), Some((b, to))) => {
-                let of = |p: u32| u128::from(base.at_ppm(u64::from(p)));
-                let (way, whole) = match of(b) - of(a) {
+                let base_at = |p: u32| u128::from(base.at_ppm(u64::from(p)));
+                let (one_way, span) = match base_at(b) - base_at(a) {
                     0 => (u128::from(p - a), u128::from(b - a)),
-                    whole => (of(p) - of(a), whole),
+                    span => (base_at(p) - base_at(a), span),
                 };
-                from + (u128::from(to - from) * way / whole) as u64
+                from + (u128::from(to - from) * one_way / span) as u64
             }
-            (Some(near), None) | (None, Some(near)) => beyond(base, near, p, tail),
+            (Some(near), None) | (None, Some(near)) => extrapolate(base, near, p, tail),
             (None, None) => base.at_ppm(u64::from(p)),
         }
     }
 }
 
 /// Returns the round-trip time in nanoseconds at quantile `p`, given the one-way latency. The
-/// inverse of [`Known::one_way`].
-pub fn round_trip_ns(way: &Quantiles, p: u32) -> u64 {
-    let at = |p: u32| way.at_ppm(u64::from(p));
-    if p > HALF { at(HALF) + at(p.midpoint(ALL)) } else { 2 * at(p) }
+/// inverse of [`KnownQuantiles::one_way`].
+pub fn round_trip_ns(one_way: &Quantiles, p: u32) -> u64 {
+    let at = |p: u32| one_way.at_ppm(u64::from(p));
+    if p > P50 { at(P50) + at(p.midpoint(P100)) } else { 2 * at(p) }
 }
 
 /// Extrapolates quantile `p` from the nearest known quantile and its value.
-fn beyond(base: &Quantiles, (near, ns): (u32, u64), p: u32, tail: Tail) -> u64 {
-    let there = base.at_ppm(u64::from(p));
-    let here = base.at_ppm(u64::from(near));
-    let scaled = |n: u64| match here {
+fn extrapolate(base: &Quantiles, (nearest, ns): (u32, u64), p: u32, tail: Tail) -> u64 {
+    let base_at_p = base.at_ppm(u64::from(p));
+    let base_at_nearest = base.at_ppm(u64::from(nearest));
+    let scaled = |n: u64| match base_at_nearest {
         0 => u128::from(ns),
-        _ => u128::from(n) * u128::from(ns) / u128::from(here),
+        _ => u128::from(n) * u128::from(ns) / u128::from(base_at_nearest),
     };
     let scaled = |n: u64| u64::try_from(scaled(n)).unwrap_or(u64::MAX);
     match tail {
-        Tail::Amount if ns > here => ns.saturating_add(there).saturating_sub(here),
-        _ => scaled(there),
+        Tail::Offset if ns > base_at_nearest => {
+            ns.saturating_add(base_at_p).saturating_sub(base_at_nearest)
+        }
+        _ => scaled(base_at_p),
     }
 }
 
@@ -216,41 +227,44 @@ mod tests {
         parse_quantiles("p0 30us, p50 60us, p90 100us, p99 250us, p99.9 1ms, p100 5ms").unwrap()
     }
 
-    fn all(text: &str, tail: Tail) -> String {
-        show_quantiles(&Known::parse(text, ANY).unwrap().completed(&base(), tail))
+    fn complete(text: &str, tail: Tail) -> String {
+        show_quantiles(&KnownQuantiles::parse(text, ANY).unwrap().completed(&base(), tail))
     }
 
     #[test]
     fn distance_adds_delay_but_no_jitter() {
         let far = "p0 14970us, p50 15ms, p90 15040us, p99 15190us, p99.9 15940us, p100 19940us";
-        assert_eq!(all("15ms", Tail::Amount), far);
+        assert_eq!(complete("15ms", Tail::Offset), far);
         let near = "p0 15us, p50 30us, p90 50us, p99 125us, p99.9 500us, p100 2500us";
-        assert_eq!(all("30us", Tail::Amount), near);
+        assert_eq!(complete("30us", Tail::Offset), near);
     }
 
     #[test]
     fn a_slower_disk_is_slower_at_everything() {
         let slow = "p0 300us, p50 600us, p90 1ms, p99 2500us, p99.9 10ms, p100 50ms";
-        assert_eq!(all("600us", Tail::Factor), slow);
+        assert_eq!(complete("600us", Tail::Factor), slow);
     }
 
     #[test]
     fn given_jitter_extends_to_the_maximum() {
         // The maximum is as far above p99 as p99 is above the median.
-        let text = all("p50 5ms, p99 20ms", Tail::Amount);
+        let text = complete("p50 5ms, p99 20ms", Tail::Offset);
         assert!(text.starts_with("p0 4970us, p50 5ms, p90 8157894ns, p99 20ms"), "{text}");
         assert!(text.ends_with("p100 35ms"), "{text}");
-        assert!(all("p50 2ms, p99 40ms", Tail::Factor).ends_with("p99.9 160ms, p100 800ms"));
+        assert!(complete("p50 2ms, p99 40ms", Tail::Factor).ends_with("p99.9 160ms, p100 800ms"));
     }
 
     #[test]
     fn two_one_way_samples_add_up_to_the_given_round_trip() {
-        let known = Known::parse("p50 10ms, p99 40ms", ANY).unwrap();
-        let way = known.one_way().completed(&base(), Tail::Amount);
-        assert_eq!([HALF, P99].map(|p| round_trip_ns(&way, p)), [10_000_000, 40_000_000]);
-        let ways: Vec<u64> = (0..1_000).map(|i| way.at_ppm(i * 1_000 + 500)).collect();
-        let mut trips: Vec<u64> =
-            ways.iter().flat_map(|a| ways.iter().map(move |b| a + b)).collect();
+        let known = KnownQuantiles::parse("p50 10ms, p99 40ms", ANY).unwrap();
+        let one_way = known.one_way().completed(&base(), Tail::Offset);
+        assert_eq!([P50, P99].map(|p| round_trip_ns(&one_way, p)), [10_000_000, 40_000_000]);
+        let one_way_samples: Vec<u64> =
+            (0..1_000).map(|i| one_way.at_ppm(i * 1_000 + 500)).collect();
+        let mut trips: Vec<u64> = one_way_samples
+            .iter()
+            .flat_map(|a| one_way_samples.iter().map(move |b| a + b))
+            .collect();
         trips.sort_unstable();
         let p50 = trips[500_000] / 1_000_000;
         let p99 = trips[990_000] / 1_000_000;
@@ -260,25 +274,25 @@ mod tests {
     #[test]
     fn round_trip_without_a_median_keeps_the_given_quantiles() {
         let ms = |text, p| {
-            let trip = Known::parse(text, ANY).unwrap().with_median(&base());
-            round_trip_ns(&trip.one_way().completed(&base(), Tail::Amount), p) / 1_000_000
+            let trip = KnownQuantiles::parse(text, ANY).unwrap().with_median(&base());
+            round_trip_ns(&trip.one_way().completed(&base(), Tail::Offset), p) / 1_000_000
         };
-        assert_eq!([0, HALF, ALL].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
+        assert_eq!([0, P50, P100].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
         assert_eq!([900_000, P99].map(|p| ms("p90 10ms, p99 100ms", p)), [10, 100]);
     }
 
     #[test]
     fn percentiles_can_be_written_in_several_forms() {
-        let meant = Known::parse("p50 2ms, p99 40ms", ANY).unwrap();
+        let expected = KnownQuantiles::parse("p50 2ms, p99 40ms", ANY).unwrap();
         for text in ["p50=2ms,p99=40ms", "p50: 2 ms; p99: 40 ms", "P50 2ms, P99 40ms,"] {
-            assert_eq!(Known::parse(text, ANY), Ok(meant.clone()), "{text}");
+            assert_eq!(KnownQuantiles::parse(text, ANY), Ok(expected.clone()), "{text}");
         }
-        assert_eq!(all("30ms..40ms", Tail::Amount).split(", ").next(), Some("p0 30ms"));
+        assert_eq!(complete("30ms..40ms", Tail::Offset).split(", ").next(), Some("p0 30ms"));
     }
 
     #[test]
     fn parse_errors_show_the_expected_form() {
-        let why = |text| Known::parse(text, ANY).unwrap_err();
+        let why = |text| KnownQuantiles::parse(text, ANY).unwrap_err();
         assert!(why("30").contains("write \"30ms\""), "{}", why("30"));
         assert!(why("2min").contains("allowed: 1ns to 60s"), "{}", why("2min"));
         assert!(why("p99 1ms, p50 2ms").contains("must increase"));
@@ -289,13 +303,13 @@ mod tests {
     proptest! {
         #[test]
         fn completed_distribution_keeps_the_known_quantiles(
-            known in proptest::collection::btree_map(0u32..=ALL, 1u64..60_000_000_000, 1..5),
+            known in proptest::collection::btree_map(0u32..=P100, 1u64..60_000_000_000, 1..5),
             links in any::<bool>(),
         ) {
             let mut values: Vec<u64> = known.values().copied().collect();
             values.sort_unstable();
-            let known = Known(known.into_keys().zip(values).collect());
-            let tail = if links { Tail::Amount } else { Tail::Factor };
+            let known = KnownQuantiles(known.into_keys().zip(values).collect());
+            let tail = if links { Tail::Offset } else { Tail::Factor };
             let all = known.completed(&base(), tail);
             for (p, ns) in &known.0 {
                 prop_assert_eq!(all.at_ppm(u64::from(*p)), *ns);
@@ -304,8 +318,8 @@ mod tests {
 
         #[test]
         fn no_input_panics(text in "[p0-9 .,=msu]{0,30}") {
-            if let Ok(known) = Known::parse(&text, ANY) {
-                known.completed(&base(), Tail::Amount);
+            if let Ok(known) = KnownQuantiles::parse(&text, ANY) {
+                known.completed(&base(), Tail::Offset);
             }
         }
     }

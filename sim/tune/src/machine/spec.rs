@@ -10,10 +10,10 @@ use kernel::scenario::Scenario;
 use kernel::session::Session;
 
 use super::constants::Constants;
-use super::latency::{about, round_trip, sync};
-use super::shape::{ALL, HALF, Known, Tail};
+use super::latency::{describe_latencies, fsync_latency, round_trip};
+use super::shape::{KnownQuantiles, P50, P100, Tail};
 
-const USUAL: &str = "ssd_lan";
+const DEFAULT_PROFILE: &str = "ssd_lan";
 /// The allowed range for a round-trip time or an fsync latency.
 const ALLOWED: (Duration, Duration) = (Duration::from_micros(1), Duration::from_secs(60));
 
@@ -31,7 +31,7 @@ pub struct MachineSpec {
 impl MachineSpec {
     /// The name or path of the base profile.
     pub(crate) fn name(&self) -> &str {
-        self.profile.as_deref().unwrap_or(USUAL)
+        self.profile.as_deref().unwrap_or(DEFAULT_PROFILE)
     }
 
     /// Whether any of the three options was given.
@@ -41,10 +41,11 @@ impl MachineSpec {
 
     /// Returns a note for the user if a given latency has no maximum, so that its tail is
     /// estimated.
-    pub(crate) fn guessed(&self) -> Option<String> {
-        let open = |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
+    pub(crate) fn estimate_note(&self) -> Option<String> {
+        let lacks_max =
+            |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
         let name = self.name();
-        self.rtt.iter().chain(&self.fsync).any(open).then(|| {
+        self.rtt.iter().chain(&self.fsync).any(lacks_max).then(|| {
             format!(
                 "Percentiles that you did not give are estimated from {name}. Add `p100 TIME` to \
                  set the maximum of a few thousand samples. For rarer stalls, use `tune \
@@ -54,16 +55,16 @@ impl MachineSpec {
     }
 
     /// Describes the latencies and their source in one line.
-    pub(crate) fn about(&self, machine: &Hardware) -> String {
+    pub(crate) fn describe(&self, machine: &Hardware) -> String {
         let is_changed = self.rtt.is_some() || self.fsync.is_some();
         let source = if is_changed { "as given" } else { self.name() };
-        format!("{source}: {}", about(machine))
+        format!("{source}: {}", describe_latencies(machine))
     }
 
     /// Loads the base profile and applies the overrides.
     pub(crate) fn constants(&self, session: &Session) -> Result<Constants, Error> {
         let mut constants = Constants::load(session, self.name())?;
-        for (name, value, flag) in self.given(&constants.hardware)? {
+        for (name, value, flag) in self.overrides(&constants.hardware)? {
             let origin =
                 format!("Given as {flag}; the other percentiles are derived from {}.", self.name());
             constants.set(name, &value, &origin);
@@ -79,33 +80,35 @@ impl MachineSpec {
     ) -> Result<Vec<(String, String)>, Error> {
         let mut sets: Vec<_> =
             self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let own = session.scenario(scenario, &[])?;
-        let other = session.scenario(scenario, &sets)?;
-        let free: Vec<&str> = priced(&own).difference(&priced(&other)).copied().collect();
-        if !free.is_empty() {
+        let original = session.scenario(scenario, &[])?;
+        let moved = session.scenario(scenario, &sets)?;
+        let missing_costs: Vec<&str> =
+            work_with_costs(&original).difference(&work_with_costs(&moved)).copied().collect();
+        if !missing_costs.is_empty() {
             let profile = self.name();
-            let free = free.join(", ");
+            let missing_costs = missing_costs.join(", ");
             session.note(&format!(
-                "warning: {profile} has no CPU cost for {free}, so that work takes no time\n"
+                "warning: {profile} has no CPU cost for {missing_costs}, so that work takes no time\n"
             ));
         }
-        let given = self.given(&other.profile.hardware)?.into_iter();
+        let given = self.overrides(&moved.profile.hardware)?.into_iter();
         sets.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
         Ok(sets)
     }
 
     /// Returns the constants of `base` that `--rtt` and `--fsync` override, each as its name, its
     /// new value and the flag as it was typed.
-    fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
+    fn overrides(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
-            let trip =
-                self.known("--rtt", text, |p| round_trip(base, p))?.with_median(&base.link_latency);
-            let all = trip.one_way().completed(&base.link_latency, Tail::Amount);
+            let trip = self
+                .parse_flag("--rtt", text, |p| round_trip(base, p))?
+                .with_median(&base.link_latency);
+            let all = trip.one_way().completed(&base.link_latency, Tail::Offset);
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
         if let Some(text) = &self.fsync {
-            let known = self.known("--fsync", text, |p| sync(base, p))?;
+            let known = self.parse_flag("--fsync", text, |p| fsync_latency(base, p))?;
             let all = known.completed(&base.disk_sync, Tail::Factor);
             given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
         }
@@ -115,21 +118,21 @@ impl MachineSpec {
     /// Parses the value of a latency flag. If it gives only a longer tail, the lower percentiles
     /// keep their values from `base`. This applies to any percentile above the median if
     /// `--profile` was given, and otherwise only to `p100`.
-    fn known(
+    fn parse_flag(
         &self,
         flag: &str,
         text: &str,
         base: impl Fn(u32) -> Duration,
-    ) -> Result<Known, Error> {
-        let known =
-            Known::parse(text, ALLOWED).map_err(|why| Error::usage(format!("{flag}: {why}")))?;
-        let from = if self.profile.is_some() { HALF + 1 } else { ALL };
-        Ok(known.on_top_of(from, |p| nanos(base(p))))
+    ) -> Result<KnownQuantiles, Error> {
+        let known = KnownQuantiles::parse(text, ALLOWED)
+            .map_err(|why| Error::usage(format!("{flag}: {why}")))?;
+        let from = if self.profile.is_some() { P50 + 1 } else { P100 };
+        Ok(known.with_base_below(from, |p| nanos(base(p))))
     }
 }
 
 /// Returns the kinds of work that have a CPU cost in the scenario's profile.
-fn priced(scenario: &Scenario) -> BTreeSet<&str> {
+fn work_with_costs(scenario: &Scenario) -> BTreeSet<&str> {
     scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
 }
 
@@ -150,10 +153,10 @@ mod tests {
             let given = Some(text.to_string());
             let args = MachineSpec { profile, rtt: given.clone(), fsync: given };
             let mut new = base.clone();
-            for (name, value, _) in args.given(&base).unwrap() {
+            for (name, value, _) in args.overrides(&base).unwrap() {
                 new.set(name, &value).unwrap();
             }
-            [sync, round_trip].map(|of| [HALF, P99].map(|p| of(&new, p).as_millis()))
+            [fsync_latency, round_trip].map(|of| [P50, P99].map(|p| of(&new, p).as_millis()))
         };
         assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
         assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);

@@ -26,7 +26,7 @@ const PREFIX: &str = ".wavetank-measures-";
 /// The bandwidth test writes `BLOCK` bytes at a time, and fsyncs after every `BLOCKS_PER_FSYNC`
 /// blocks.
 const BLOCK: u64 = 1 << 20;
-const BLOCKS_A_SYNC: u64 = 16;
+const BLOCKS_PER_FSYNC: u64 = 16;
 /// The `f_type` of tmpfs and ramfs; see statfs(2).
 const IN_MEMORY: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
@@ -35,7 +35,7 @@ pub struct Scratch {
     /// The path of the scratch directory.
     pub path: PathBuf,
     /// The directory that the user named, which contains the scratch directory.
-    pub within: PathBuf,
+    pub parent: PathBuf,
     /// A lock that keeps other probes from removing the directory.
     _lock: File,
 }
@@ -43,15 +43,15 @@ pub struct Scratch {
 impl Scratch {
     /// Creates a scratch directory in `dir`, and removes stale ones. Fails if fewer than `bytes`
     /// are free; the error suggests lowering `flags`.
-    pub fn within(dir: &Path, bytes: Size, flags: &str) -> Result<Scratch, Error> {
+    pub fn create_in(dir: &Path, bytes: Size, flags: &str) -> Result<Scratch, Error> {
         let failed = |why: io::Error| Error::io(dir, &why);
         for entry in fs::read_dir(dir).map_err(failed)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            let ended =
+            let is_stale =
                 |id: u32| id == std::process::id() || !Path::new(&format!("/proc/{id}")).exists();
             // The lock protects the directories of processes that are not visible in this `/proc`.
-            if name.strip_prefix(PREFIX).and_then(|id| id.parse().ok()).is_some_and(ended)
-                && File::open(entry.path()).is_ok_and(|left| left.try_lock().is_ok())
+            if name.strip_prefix(PREFIX).and_then(|id| id.parse().ok()).is_some_and(is_stale)
+                && File::open(entry.path()).is_ok_and(|stale| stale.try_lock().is_ok())
             {
                 let _ = fs::remove_dir_all(entry.path());
             }
@@ -59,7 +59,7 @@ impl Scratch {
         let path = scratch_path(dir);
         fs::create_dir(&path).map_err(failed)?;
         let lock = File::open(&path).inspect(|own| drop(own.try_lock())).map_err(failed)?;
-        let scratch = Scratch { path, within: dir.to_path_buf(), _lock: lock };
+        let scratch = Scratch { path, parent: dir.to_path_buf(), _lock: lock };
         let space = statvfs(dir).map_err(|why| failed(why.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         if free < bytes.0 {
@@ -92,7 +92,7 @@ fn scratch_path(dir: &Path) -> PathBuf {
 /// Removes this process's scratch directory from `dir` if a measurement does not stop in time after a signal.
 pub fn remove_scratch_on(interrupt: &Interrupt, dir: &Path) {
     let path = scratch_path(dir);
-    interrupt.last_words(move || {
+    interrupt.set_fallback(move || {
         err("interrupted; the operation in progress did not stop in time, so its results are \
              lost\n");
         let _ = fs::remove_dir_all(path);
@@ -101,7 +101,7 @@ pub fn remove_scratch_on(interrupt: &Interrupt, dir: &Path) {
 }
 
 /// Returns `bytes` bytes of incompressible data.
-pub fn noise(bytes: u64) -> Vec<u8> {
+pub fn random_bytes(bytes: u64) -> Vec<u8> {
     let mut all = vec![0; bytes as usize];
     Rng::from_key([1; 32]).fill(&mut all);
     all
@@ -109,7 +109,7 @@ pub fn noise(bytes: u64) -> Vec<u8> {
 
 /// Returns the rate of transferring `bytes` since `since`, rounded and clamped to the range that a
 /// profile allows.
-pub fn speed(bytes: u64, since: Instant) -> Rate {
+pub fn transfer_rate(bytes: u64, since: Instant) -> Rate {
     Rate(
         rounded((bytes as f64 / since.elapsed().as_secs_f64()) as u64)
             .clamp(1_000, 1_000_000_000_000),
@@ -122,16 +122,16 @@ pub struct Log(host::File, Chunks);
 impl Log {
     /// Creates an empty log for records of the given size.
     pub async fn open(host: &Host, record: Size) -> io::Result<Log> {
-        Ok(Log(host.disk().open("log", OpenMode::Fresh).await?, noise(record.0).into()))
+        Ok(Log(host.disk().open("log", OpenMode::Fresh).await?, random_bytes(record.0).into()))
     }
 
     /// Appends one record and fsyncs it. Returns the nanoseconds that each of the two steps took.
     pub async fn write(&self) -> io::Result<[u64; 2]> {
-        let begun = Instant::now();
+        let start = Instant::now();
         self.0.append(Class("probe"), self.1.clone()).await?;
         let appended = Instant::now();
         self.0.sync(Class("probe")).await?;
-        Ok([appended - begun, appended.elapsed()].map(nanos))
+        Ok([appended - start, appended.elapsed()].map(nanos))
     }
 }
 
@@ -141,31 +141,31 @@ pub fn bandwidths(
     dir: &Path,
     bytes: u64,
     time: Duration,
-    wanted: impl Fn() -> bool,
+    keep_going: impl Fn() -> bool,
 ) -> io::Result<Option<[Rate; 2]>> {
     let path = dir.join("bulk");
     let mut file = File::create(&path)?;
-    let mut block = noise(BLOCK.min(bytes));
-    let begun = Instant::now();
+    let mut block = random_bytes(BLOCK.min(bytes));
+    let start = Instant::now();
     let size = block.len() as u64;
     let mut blocks = 0;
-    while blocks == 0 || ((blocks + 1) * size <= bytes && begun.elapsed() < time) {
-        if !wanted() {
+    while blocks == 0 || ((blocks + 1) * size <= bytes && start.elapsed() < time) {
+        if !keep_going() {
             return Ok(None);
         }
         file.write_all(&block)?;
         blocks += 1;
-        if blocks % BLOCKS_A_SYNC == 0 {
+        if blocks % BLOCKS_PER_FSYNC == 0 {
             file.sync_data()?;
         }
     }
     file.sync_data()?;
-    let write = speed(blocks * size, begun);
+    let write = transfer_rate(blocks * size, start);
     fadvise(&file, 0, None, Advice::DontNeed)?;
     let mut file = File::open(&path)?;
-    let begun = Instant::now();
-    (0..blocks).take_while(|_| wanted()).try_for_each(|_| file.read_exact(&mut block))?;
-    let read = speed(blocks * size, begun);
+    let start = Instant::now();
+    (0..blocks).take_while(|_| keep_going()).try_for_each(|_| file.read_exact(&mut block))?;
+    let read = transfer_rate(blocks * size, start);
     fs::remove_file(path)?;
-    Ok(wanted().then_some([write, read]))
+    Ok(keep_going().then_some([write, read]))
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::run::Probe;
 use super::samples::Samples;
-use crate::machine::shape::{ALL, HALF, P99, P999};
+use crate::machine::shape::{P50, P99, P100, P999};
 
 #[derive(Serialize)]
 struct ProbeJson<'a> {
@@ -37,15 +37,18 @@ struct ConstantJson<'a> {
 impl Probe {
     /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
-        let measured =
-            self.survey.samples().into_iter().map(|(of, samples)| (of.name(), summary(&samples)));
+        let measured = self
+            .survey
+            .samples()
+            .into_iter()
+            .map(|(kind, samples)| (kind.name(), summary(&samples)));
         let constants = self.new_constants().into_iter();
         let constants = constants
             .map(|c| (c.name.as_str(), ConstantJson { value: &c.value, origin: &c.origin }));
         kernel::json::line(&ProbeJson {
             measured: measured.collect(),
             constants: constants.collect(),
-            stands_out: self.stands_out(),
+            stands_out: self.findings(),
             profile: self.profile(),
         })
     }
@@ -53,7 +56,7 @@ impl Probe {
 
 fn summary(samples: &Samples) -> SamplesJson {
     let ms = |ns: u64| ns as f64 / 1e6;
-    let [p50, p99, p999, max] = [HALF, P99, P999, ALL].map(|p| ms(samples.at(p)));
+    let [p50, p99, p999, max] = [P50, P99, P999, P100].map(|p| ms(samples.quantile(p)));
     let p99_ci = samples.interval(P99).map(|bounds| bounds.map(ms));
     SamplesJson { samples: samples.count(), p50, p99, p999, max, p99_ci }
 }

@@ -14,39 +14,43 @@ use report::text::grouped;
 
 use super::run::Probe;
 use super::samples::Samples;
-use super::survey::Of;
+use super::survey::SampleKind;
 use crate::machine::constants::Constant;
-use crate::machine::shape::{ALL, HALF, P99, P999};
-use crate::machine::{about, round_trip, sync, time};
+use crate::machine::shape::{P50, P99, P100, P999};
+use crate::machine::{describe_latencies, format_ns, fsync_latency, round_trip};
 
 /// The limit that etcd's FAQ recommends for the 99th percentile of the log's fsync latency.
 const SYNC_P99_MAX: Duration = Duration::from_millis(10);
 /// Longer stalls are reported as a finding. This is a third of the shortest common election
 /// timeout.
-const STANDSTILL: Duration = Duration::from_millis(50);
+const NOTABLE_STALL: Duration = Duration::from_millis(50);
 
 impl Probe {
     /// Lays out the result for the terminal or an HTML report. `file` is where the profile was
     /// written.
     pub fn layout(&self, program: &str, file: Option<&Path>) -> Layout {
-        let mut page = Layout::new("probe");
-        page.lead(&about(&self.constants.hardware));
+        let mut layout = Layout::new("probe");
+        layout.intro(&describe_latencies(&self.constants.hardware));
         let mut rows = vec![row(["", "samples", "p50", "p99", "p99.9", "max"])];
-        for (of, samples) in self.survey.samples() {
-            let times = [HALF, P99, P999, ALL].map(|p| time(samples.at(p)));
-            rows.push([of.label(), grouped(samples.count())].into_iter().chain(times).collect());
+        for (kind, samples) in self.survey.samples() {
+            let times = [P50, P99, P999, P100].map(|p| format_ns(samples.quantile(p)));
+            rows.push([kind.label(), grouped(samples.count())].into_iter().chain(times).collect());
         }
-        page.section(const { head("measured") }, (rows.len() > 1).then_some(Part::Table(rows, 1)));
-        page.section(const { head("confidence") }, self.how_sure().into_iter().map(Part::Text));
-        page.section(const { head("findings") }, self.stands_out().into_iter().map(Part::Text));
+        layout
+            .section(const { head("measured") }, (rows.len() > 1).then_some(Part::Table(rows, 1)));
+        layout.section(
+            const { head("confidence") },
+            self.confidence_notes().into_iter().map(Part::Text),
+        );
+        layout.section(const { head("findings") }, self.findings().into_iter().map(Part::Text));
         let new = self.new_constants();
-        let told = |c: &&Constant| {
+        let describe = |c: &&Constant| {
             if c.value.contains(',') { c.name.clone() } else { format!("{} {}", c.name, c.value) }
         };
         let list = if new.is_empty() {
             "none".into()
         } else {
-            new.iter().map(told).collect::<Vec<_>>().join(", ")
+            new.iter().map(describe).collect::<Vec<_>>().join(", ")
         };
         let mut parts = vec![Part::Text(format!(
             "New constants: {list}. All others come from {}.",
@@ -66,89 +70,97 @@ impl Probe {
             }));
         }
         if let Some(path) = file {
-            parts.push(Part::Typed(format!(
+            parts.push(Part::Code(format!(
                 "{program} tune --profile {}",
                 quoted(&path.to_string_lossy())
             )));
         }
-        page.section(const { head("profile") }, parts);
-        page
+        layout.section(const { head("profile") }, parts);
+        layout
     }
 
-    fn how_sure(&self) -> Vec<String> {
-        let mut said = self.notes.clone();
-        let unseen = self.survey.ns.iter().filter(|(_, ns)| ns.is_empty());
-        said.extend(
-            unseen
-                .map(|(of, _)| format!("{}: no samples, so it is not in the profile.", of.label())),
-        );
-        for (of, samples) in
-            self.survey.samples().into_iter().filter(|(of, _)| !matches!(of, Of::Append | Of::Wake))
+    fn confidence_notes(&self) -> Vec<String> {
+        let mut lines = self.notes.clone();
+        let without_samples = self.survey.ns.iter().filter(|(_, ns)| ns.is_empty());
+        lines.extend(without_samples.map(|(kind, _)| {
+            format!("{}: no samples, so it is not in the profile.", kind.label())
+        }));
+        for (kind, samples) in self
+            .survey
+            .samples()
+            .into_iter()
+            .filter(|(kind, _)| !matches!(kind, SampleKind::Append | SampleKind::Wake))
         {
             let [p99, p999] = [P99, P999].map(|p| match samples.interval(p) {
-                Some([low, high]) => format!("{} to {}", time(low), time(high)),
+                Some([low, high]) => format!("{} to {}", format_ns(low), format_ns(high)),
                 None => "needs more samples".to_string(),
             });
-            let ns = &self.survey.ns[of];
+            let ns = &self.survey.ns[kind];
             let (first, second) = ns.split_at(ns.len() / 2);
             let halves =
-                Samples::of(first).zip(Samples::of(second)).map_or(String::new(), |(a, b)| {
+                Samples::new(first).zip(Samples::new(second)).map_or(String::new(), |(a, b)| {
                     format!(
                         "; p99 was {} in the first half and {} in the second",
-                        time(a.at(P99)),
-                        time(b.at(P99))
+                        format_ns(a.quantile(P99)),
+                        format_ns(b.quantile(P99))
                     )
                 });
-            said.push(format!("{}: p99 {p99}, p99.9 {p999}{halves}.", of.label()));
+            lines.push(format!("{}: p99 {p99}, p99.9 {p999}{halves}.", kind.label()));
         }
         if !self.survey.ns.is_empty() {
-            said.push(format!(
+            lines.push(format!(
                 "These are 95% confidence intervals, assuming that the host's behaviour does not \
                  change. Events rarer than once in {} were probably missed, so measure for \
                  longer, and at a busy time.",
-                time(nanos(self.survey.time))
+                format_ns(nanos(self.survey.time))
             ));
         }
-        said
+        lines
     }
 
-    pub(super) fn stands_out(&self) -> Vec<String> {
+    pub(super) fn findings(&self) -> Vec<String> {
         let machine = &self.constants.hardware;
-        let time = |d: Duration| time(nanos(d));
-        let mut said = Vec::new();
+        let time = |d: Duration| format_ns(nanos(d));
+        let mut lines = Vec::new();
         if self.survey.in_memory {
-            said.push(
+            lines.push(
                 "This directory is on an in-memory file system, so its fsyncs do not measure a \
                  disk."
                     .to_string(),
             );
         }
-        if sync(machine, P99) > SYNC_P99_MAX {
-            said.push(format!(
+        if fsync_latency(machine, P99) > SYNC_P99_MAX {
+            lines.push(format!(
                 "The p99 fsync latency is {}. That can delay 1 write in 100, and the writes \
                  queued behind it, by as much. etcd recommends less than {}.",
-                time(sync(machine, P99)),
+                time(fsync_latency(machine, P99)),
                 time(SYNC_P99_MAX)
             ));
         }
-        let late = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(ALL)));
-        let held_up = round_trip(machine, ALL) - round_trip(machine, HALF);
-        let worst = [(sync(machine, ALL), "disk"), (held_up, "link"), (late, "process")];
-        if let Some((long, what)) = worst.into_iter().max().filter(|(long, _)| *long > STANDSTILL) {
-            said.push(format!(
-                "At worst, the {what} stalls for {}. A shorter election timeout may mistake that \
+        let max_timer_delay = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100)));
+        let max_link_delay = round_trip(machine, P100) - round_trip(machine, P50);
+        let worst = [
+            (fsync_latency(machine, P100), "disk"),
+            (max_link_delay, "link"),
+            (max_timer_delay, "process"),
+        ];
+        if let Some((stall, component)) =
+            worst.into_iter().max().filter(|(stall, _)| *stall > NOTABLE_STALL)
+        {
+            lines.push(format!(
+                "At worst, the {component} stalls for {}. A shorter election timeout may mistake that \
                  for a crash.",
-                time(long)
+                time(stall)
             ));
         }
-        let trip = round_trip(machine, HALF);
-        let sync = sync(machine, HALF);
-        said.push(format!(
+        let trip = round_trip(machine, P50);
+        let sync = fsync_latency(machine, P50);
+        lines.push(format!(
             "A commit takes one round trip and one fsync, typically {} in total. The {} accounts \
              for most of that.",
             time(trip + sync),
             if trip > sync { "link" } else { "disk" }
         ));
-        said
+        lines
     }
 }

@@ -15,25 +15,25 @@ use host::real::Machine;
 use host::unit::{Rate, nanos};
 use host::{Addr, Chunks, Class, Conn, Host, Receiver, Sender, Style};
 
-use super::disk::{noise, speed};
+use super::disk::{random_bytes, transfer_rate};
 use kernel::error::Error;
 
 const PORT: u16 = 7411;
-const QUESTION: &[u8] = b"wavetank probe 1?";
-const ANSWER: &[u8] = b"wavetank probe 1!";
+const PING: &[u8] = b"wavetank probe 1?";
+const PONG: &[u8] = b"wavetank probe 1!";
 const CLASS: Class = Class("probe");
 /// The size of the messages that measure bandwidth.
-const BULK: u64 = 256 << 10;
+const BULK_SIZE: u64 = 256 << 10;
 /// The timeout for connecting and for the first response. `IO_TIMEOUT` applies after that.
-const GREETING: Duration = Duration::from_secs(3);
-const SILENCE: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Appends the default port to `input`, unless it already has a port.
-fn address(typed: &str) -> Addr {
-    Addr(match typed.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+fn address(input: &str) -> Addr {
+    Addr(match input.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         Ok(bare) => format!("[{bare}]:{PORT}"),
-        Err(_) if typed.contains(':') => typed.to_string(),
-        Err(_) => format!("{typed}:{PORT}"),
+        Err(_) if input.contains(':') => input.to_string(),
+        Err(_) => format!("{input}:{PORT}"),
     })
 }
 
@@ -47,60 +47,61 @@ pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
 pub struct Echo {
     /// The listening address.
     pub address: Addr,
-    asked: mpsc::Receiver<()>,
+    activity: mpsc::Receiver<()>,
     _machine: Machine,
 }
 
 impl Echo {
     /// Starts listening on `input`, a host with an optional port.
-    pub fn at(typed: &str) -> Result<Echo, Error> {
-        let address = address(typed);
+    pub fn listen(input: &str) -> Result<Echo, Error> {
+        let address = address(input);
         let failed = |why: io::Error| Error::io(Path::new("--listen"), &why);
         let machine = Machine::diskless("echo")
-            .max_frame(BULK)
+            .max_frame(BULK_SIZE)
             .max_connections(128)
             .start()
             .map_err(failed)?;
-        let (listens, listening) = mpsc::channel();
-        let (asks, asked) = mpsc::sync_channel(1);
+        let (error_tx, error_rx) = mpsc::channel();
+        let (activity_tx, activity) = mpsc::sync_channel(1);
         let host = machine.host();
-        let at = address.clone();
+        let listen_addr = address.clone();
         machine.host().thread("echo").spawn("accept", async move {
-            let listener = match host.net().listen(&at).await {
+            let listener = match host.net().listen(&listen_addr).await {
                 Ok(listener) => listener,
-                Err(why) => return drop(listens.send(why)),
+                Err(why) => return drop(error_tx.send(why)),
             };
-            drop(listens);
+            drop(error_tx);
             while let Ok(conn) = listener.accept().await {
-                host.thread("echo").spawn("answer", answer(host.clone(), conn, asks.clone()));
+                host.thread("echo")
+                    .spawn("answer", serve_connection(host.clone(), conn, activity_tx.clone()));
             }
         });
-        match listening.recv() {
+        match error_rx.recv() {
             Ok(why) => Err(failed(why)),
-            Err(_) => Ok(Echo { address, asked, _machine: machine }),
+            Err(_) => Ok(Echo { address, activity, _machine: machine }),
         }
     }
 
     /// Blocks until no request has arrived for `idle`.
-    pub fn until_idle(self, idle: Duration) {
+    pub fn wait_until_idle(self, idle: Duration) {
         // Check only once per second, because waking this thread for every request would affect the
         // measurement.
-        while self.asked.recv_timeout(idle).is_ok() {
+        while self.activity.recv_timeout(idle).is_ok() {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
 }
 
-async fn answer(host: Host, conn: Conn, asks: mpsc::SyncSender<()>) {
+async fn serve_connection(host: Host, conn: Conn, activity_tx: mpsc::SyncSender<()>) {
     let (mut sender, mut receiver) = conn.split();
-    while let Some(Ok(Some(frame))) = host.clock().within(SILENCE, receiver.recv()).await {
-        if frame.len() == BULK {
+    while let Some(Ok(Some(message))) = host.clock().within(IO_TIMEOUT, receiver.recv()).await {
+        if message.len() == BULK_SIZE {
             continue;
         }
-        if frame.to_bytes() != QUESTION || sender.try_send(CLASS, ANSWER.to_vec().into()).is_err() {
+        if message.to_bytes() != PING || sender.try_send(CLASS, PONG.to_vec().into()).is_err() {
             return;
         }
-        let _ = asks.try_send(());
+        let _ = activity_tx.try_send(());
     }
 }
 
@@ -109,34 +110,34 @@ pub struct Link(Host, Sender, Receiver);
 
 impl Link {
     /// Connects to `peer`, and checks that it responds.
-    pub async fn to(host: Host, peer: &str) -> io::Result<Link> {
-        let greeted = async {
+    pub async fn connect(host: Host, peer: &str) -> io::Result<Link> {
+        let handshake = async {
             let (sender, receiver) =
-                host.net().dial(&address(peer), GREETING, Style::Stream).await?.split();
+                host.net().dial(&address(peer), CONNECT_TIMEOUT, Style::Stream).await?.split();
             let mut link = Link(host, sender, receiver);
-            link.ask(GREETING).await.map(|_| link)
+            link.ping(CONNECT_TIMEOUT).await.map(|_| link)
         };
         let hint = "is `wavetank probe --listen` running there, and is its port open?";
-        greeted.await.map_err(|why| io::Error::other(format!("{why}; {hint}")))
+        handshake.await.map_err(|why| io::Error::other(format!("{why}; {hint}")))
     }
 
     /// Measures one round trip, in nanoseconds.
     pub async fn round_trip(&mut self) -> io::Result<u64> {
-        self.ask(SILENCE).await
+        self.ping(IO_TIMEOUT).await
     }
 
-    async fn ask(&mut self, within: Duration) -> io::Result<u64> {
+    async fn ping(&mut self, timeout: Duration) -> io::Result<u64> {
         let Link(host, sender, receiver) = self;
-        let begun = Instant::now();
-        let asked = async {
-            sender.send(CLASS, QUESTION.to_vec().into()).await?;
+        let start = Instant::now();
+        let exchange = async {
+            sender.send(CLASS, PING.to_vec().into()).await?;
             receiver.recv().await
         };
-        let why = match host.clock().within(within, asked).await.transpose()? {
-            Some(Some(frame)) if frame.to_bytes() == ANSWER => return Ok(nanos(begun.elapsed())),
+        let why = match host.clock().within(timeout, exchange).await.transpose()? {
+            Some(Some(message)) if message.to_bytes() == PONG => return Ok(nanos(start.elapsed())),
             Some(Some(_)) => "the peer's response is not from `wavetank probe`".to_string(),
             Some(None) => "the peer closed the connection".to_string(),
-            None => format!("no response within {within:?}"),
+            None => format!("no response within {timeout:?}"),
         };
         Err(io::Error::other(why))
     }
@@ -144,16 +145,17 @@ impl Link {
     /// Measures the bandwidth by sending at most `bytes`, for about `time` at most, and waiting
     /// until the peer has received them.
     pub async fn bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
-        let frame = Chunks::from(noise(BULK));
-        let begun = Instant::now();
+        let message = Chunks::from(random_bytes(BULK_SIZE));
+        let start = Instant::now();
         let mut sent = 0;
-        while sent == 0 || (sent + BULK <= bytes && begun.elapsed() < time) {
-            let taken = self.0.clock().within(SILENCE, self.1.send(CLASS, frame.clone())).await;
-            taken.ok_or(io::ErrorKind::TimedOut)??;
-            sent += BULK;
+        while sent == 0 || (sent + BULK_SIZE <= bytes && start.elapsed() < time) {
+            let result =
+                self.0.clock().within(IO_TIMEOUT, self.1.send(CLASS, message.clone())).await;
+            result.ok_or(io::ErrorKind::TimedOut)??;
+            sent += BULK_SIZE;
         }
         self.round_trip().await?;
-        Ok(speed(sent, begun))
+        Ok(transfer_rate(sent, start))
     }
 }
 
@@ -163,7 +165,7 @@ mod tests {
 
     #[test]
     fn port_is_optional() {
-        let full = ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|typed| address(typed).0);
+        let full = ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|input| address(input).0);
         assert_eq!(full, ["db1:7411", "db1:9", "[::1]:7411", "[::1]:7411", "[::1]:9"]);
     }
 }

@@ -11,10 +11,10 @@ use kernel::profile::Hardware;
 use kernel::session::Session;
 
 use super::disk::Scratch;
-use super::foreign;
-use super::survey::{Plan, Survey};
+use super::import;
+use super::survey::{Survey, SurveyConfig};
 use crate::machine::constants::{Constant, Constants};
-use crate::machine::{MachineSpec, about};
+use crate::machine::{MachineSpec, describe_latencies};
 
 /// The inputs from which a profile is built.
 #[derive(Clone, Debug)]
@@ -55,12 +55,12 @@ impl Probe {
     pub fn new(session: &Session, config: ProbeConfig) -> Result<Probe, Error> {
         let base = Constants::load(session, config.machine.name())?;
         let mut constants = config.machine.constants(session)?;
-        let mut notes = Vec::from_iter(config.machine.guessed());
+        let mut notes = Vec::from_iter(config.machine.estimate_note());
         if let Some(path) = &config.fio {
-            notes.push(foreign::take_fio(path, &mut constants)?);
+            notes.push(import::import_fio(path, &mut constants)?);
         }
         if let Some(path) = &config.ping {
-            notes.push(foreign::take_ping(path, &mut constants)?);
+            notes.push(import::import_ping(path, &mut constants)?);
         }
         Ok(Probe { config, survey: Survey::default(), constants, base, notes })
     }
@@ -70,17 +70,21 @@ impl Probe {
     pub fn measure(&mut self, stop: Stop<'_>) -> Result<(), Error> {
         let ProbeConfig { time, bytes, value, rate, ref dir, ref peers, .. } = self.config;
         let scratch =
-            dir.as_deref().map(|dir| Scratch::within(dir, bytes, "--bytes")).transpose()?;
-        let plan = Plan { scratch: scratch.as_ref(), writers: 1, peers, bytes, value, rate };
+            dir.as_deref().map(|dir| Scratch::create_in(dir, bytes, "--bytes")).transpose()?;
+        let plan =
+            SurveyConfig { scratch: scratch.as_ref(), writers: 1, peers, bytes, value, rate };
         // Reserve an eighth of the time for the bandwidth tests.
-        self.survey.latencies(&plan, time * 7 / 8, stop)?;
-        self.survey.bandwidths(&plan, time / 8, stop)?;
-        self.survey.enter(&plan, &mut self.constants)
+        self.survey.measure_latencies(&plan, time * 7 / 8, stop)?;
+        self.survey.measure_bandwidths(&plan, time / 8, stop)?;
+        self.survey.update_profile(&plan, &mut self.constants)
     }
 
     /// Returns the text of the profile file.
     pub fn profile(&self) -> String {
-        self.constants.text(&format!("Profile from `probe`: {}.", about(&self.constants.hardware)))
+        self.constants.to_toml(&format!(
+            "Profile from `probe`: {}.",
+            describe_latencies(&self.constants.hardware)
+        ))
     }
 
     /// The constants that differ from the base profile's.

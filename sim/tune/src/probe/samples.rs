@@ -5,13 +5,13 @@
 //!
 //! Nothing is extrapolated beyond the largest sample.
 
-use crate::machine::shape::{ALL, Known};
+use crate::machine::shape::{KnownQuantiles, P100};
 
 /// The quantiles that are written to a profile, in parts per million. They are close enough for
 /// linear interpolation.
-const KEPT: [u32; 15] = [
+const PROFILE_QUANTILES: [u32; 15] = [
     0, 10_000, 100_000, 250_000, 500_000, 750_000, 900_000, 950_000, 980_000, 990_000, 995_000,
-    999_000, 999_900, 999_990, ALL,
+    999_000, 999_900, 999_990, P100,
 ];
 
 /// A sorted, non-empty list of times in nanoseconds.
@@ -20,7 +20,7 @@ pub struct Samples(Vec<u64>);
 
 impl Samples {
     /// Sorts a copy of `ns`. Returns `None` if it is empty.
-    pub fn of(ns: &[u64]) -> Option<Samples> {
+    pub fn new(ns: &[u64]) -> Option<Samples> {
         let mut sorted = ns.to_vec();
         sorted.sort_unstable();
         (!sorted.is_empty()).then_some(Samples(sorted))
@@ -32,7 +32,7 @@ impl Samples {
     }
 
     /// Returns quantile `p`, which is in parts per million.
-    pub fn at(&self, p: u32) -> u64 {
+    pub fn quantile(&self, p: u32) -> u64 {
         *host::statistics::quantile(&self.0, p.into()).expect("there is a sample")
     }
 
@@ -40,16 +40,18 @@ impl Samples {
     /// beyond it.
     pub fn interval(&self, p: u32) -> Option<[u64; 2]> {
         let n = self.0.len() as f64;
-        let p = f64::from(p) / f64::from(ALL);
-        let off = 1.96 * (n * p * (1.0 - p)).sqrt();
-        let low = ((n * p - off) as usize).checked_sub(1)?;
-        Some([self.0[low], *self.0.get((n * p + off).ceil() as usize)?])
+        let p = f64::from(p) / f64::from(P100);
+        let margin = 1.96 * (n * p * (1.0 - p)).sqrt();
+        let low = ((n * p - margin) as usize).checked_sub(1)?;
+        Some([self.0[low], *self.0.get((n * p + margin).ceil() as usize)?])
     }
 
     /// Returns the quantiles for a profile, each reduced by `ns` and rounded to three significant
     /// digits.
-    pub fn less(&self, ns: u64) -> Known {
-        Known::of(KEPT.map(|p| (p, rounded(self.at(p).saturating_sub(ns)))))
+    pub fn quantiles_minus(&self, ns: u64) -> KnownQuantiles {
+        KnownQuantiles::from_points(
+            PROFILE_QUANTILES.map(|p| (p, rounded(self.quantile(p).saturating_sub(ns)))),
+        )
     }
 }
 
@@ -64,12 +66,12 @@ mod tests {
     use host::Rng;
 
     use super::*;
-    use crate::machine::shape::{HALF, P99};
+    use crate::machine::shape::{P50, P99};
 
     #[test]
     fn quantiles_are_observed_values() {
-        let samples = Samples::of(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
-        assert_eq!([0, HALF, P99, ALL].map(|p| samples.at(p)), [1, 100, 198, 200]);
+        let samples = Samples::new(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
+        assert_eq!([0, P50, P99, P100].map(|p| samples.quantile(p)), [1, 100, 198, 200]);
         assert_eq!(
             samples.interval(P99),
             None,
@@ -81,12 +83,12 @@ mod tests {
     #[test]
     fn interval_contains_the_true_quantile_95_percent_of_the_time() {
         let mut rng = Rng::from_key([7; 32]);
-        let holds = |_: &u32| {
-            let drawn: Vec<u64> = (0..2_000).map(|_| rng.below(1_000_000)).collect();
-            let [low, high] = Samples::of(&drawn).unwrap().interval(P99).unwrap();
+        let covers = |_: &u32| {
+            let values: Vec<u64> = (0..2_000).map(|_| rng.below(1_000_000)).collect();
+            let [low, high] = Samples::new(&values).unwrap().interval(P99).unwrap();
             (low..=high).contains(&990_000)
         };
-        let held = (0..400).filter(holds).count();
-        assert!((376..=396).contains(&held), "{held} of 400");
+        let covered = (0..400).filter(covers).count();
+        assert!((376..=396).contains(&covered), "{covered} of 400");
     }
 }

@@ -22,7 +22,7 @@ use super::disk::{self, Log, Scratch};
 use super::link::Link;
 use super::samples::{Samples, rounded};
 use crate::machine::constants::Constants;
-use crate::machine::shape::HALF;
+use crate::machine::shape::P50;
 use kernel::date::today;
 use kernel::error::Error;
 use kernel::parallel::Stop;
@@ -30,14 +30,14 @@ use report::progress::Progress;
 
 /// The interval between samples of round trips or timers. It is not a multiple of the timer
 /// resolution.
-const PACE: Duration = Duration::from_micros(7_300);
+const SAMPLE_INTERVAL: Duration = Duration::from_micros(7_300);
 /// How often to check whether the measurement has finished or was stopped.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a disk or peer may overrun the measurement time before the probe fails.
-const OVERDUE: Duration = Duration::from_secs(40);
+const GRACE_PERIOD: Duration = Duration::from_secs(40);
 
 /// The parameters of a measurement.
-pub struct Plan<'a> {
+pub struct SurveyConfig<'a> {
     /// A directory on the disk to measure.
     pub scratch: Option<&'a Scratch>,
     /// The number of concurrent writers, each with its own file. They represent members that share
@@ -55,11 +55,11 @@ pub struct Plan<'a> {
 
 /// The operation that a sample measures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Of {
+pub enum SampleKind {
     /// An append to a log file.
     Append,
     /// The fsync after an append.
-    Sync,
+    Fsync,
     /// A round trip to this peer.
     RoundTrip(String),
     /// How late a timer fired.
@@ -68,25 +68,25 @@ pub enum Of {
     Wake,
 }
 
-impl Of {
+impl SampleKind {
     /// The name for tables and notes.
     pub fn label(&self) -> String {
         match self {
-            Of::Sync => "fsync".to_string(),
-            Of::Wake => "thread wake-up".to_string(),
-            Of::Timer => "timer delay".to_string(),
-            Of::Append | Of::RoundTrip(_) => self.name(),
+            SampleKind::Fsync => "fsync".to_string(),
+            SampleKind::Wake => "thread wake-up".to_string(),
+            SampleKind::Timer => "timer delay".to_string(),
+            SampleKind::Append | SampleKind::RoundTrip(_) => self.name(),
         }
     }
 
     /// The key in the JSON output.
     pub fn name(&self) -> String {
         match self {
-            Of::Append => "append".to_string(),
-            Of::Sync => "sync".to_string(),
-            Of::RoundTrip(peer) => format!("round trip to {peer}"),
-            Of::Wake => "thread wakes".to_string(),
-            Of::Timer => "timer late".to_string(),
+            SampleKind::Append => "append".to_string(),
+            SampleKind::Fsync => "sync".to_string(),
+            SampleKind::RoundTrip(peer) => format!("round trip to {peer}"),
+            SampleKind::Wake => "thread wakes".to_string(),
+            SampleKind::Timer => "timer late".to_string(),
         }
     }
 }
@@ -95,9 +95,9 @@ impl Of {
 #[derive(Debug, Default)]
 pub struct Survey {
     /// The samples of each kind, in nanoseconds, in the order in which they were taken.
-    pub ns: BTreeMap<Of, Vec<u64>>,
+    pub ns: BTreeMap<SampleKind, Vec<u64>>,
     /// The bandwidths, by the name of their profile constant.
-    speeds: BTreeMap<&'static str, Rate>,
+    bandwidths: BTreeMap<&'static str, Rate>,
     /// The total duration of the sampling.
     pub time: Duration,
     /// Whether the directory is on an in-memory file system.
@@ -105,35 +105,36 @@ pub struct Survey {
 }
 
 /// A group of measurement tasks. Like a node, each runs on its own `Machine`.
-struct Crew<T> {
+struct TaskGroup<T> {
     /// Each running task's label for error messages, and the channel for its result.
-    all: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
+    pending: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
     /// Set on drop, to stop the tasks that block their thread.
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
 }
 
-impl<T: Send + 'static> Crew<T> {
-    fn new() -> Crew<T> {
-        Crew { all: Vec::new(), machines: Vec::new(), over: Arc::default() }
+impl<T: Send + 'static> TaskGroup<T> {
+    fn new() -> TaskGroup<T> {
+        TaskGroup { pending: Vec::new(), machines: Vec::new(), stopped: Arc::default() }
     }
 
     fn start<F>(
         &mut self,
-        about: &str,
+        label: &str,
         dir: Option<&Path>,
         task: impl FnOnce(Host) -> F,
     ) -> Result<(), Error>
     where
         F: Future<Output = io::Result<T>> + Send + 'static,
     {
-        let own = |dir: &Path| Machine::builder("probe", dir.join(self.all.len().to_string()));
-        let machine = dir.map_or_else(|| Machine::diskless("probe"), own).start();
-        let machine = machine.map_err(|why| Error::io(Path::new(about), &why))?;
+        let with_disk =
+            |dir: &Path| Machine::builder("probe", dir.join(self.pending.len().to_string()));
+        let machine = dir.map_or_else(|| Machine::diskless("probe"), with_disk).start();
+        let machine = machine.map_err(|why| Error::io(Path::new(label), &why))?;
         let (done, result) = mpsc::channel();
         let task = task(machine.host());
         machine.host().thread("probe").spawn("probe", async move { drop(done.send(task.await)) });
-        self.all.push((about.to_string(), result));
+        self.pending.push((label.to_string(), result));
         self.machines.push(machine);
         Ok(())
     }
@@ -141,21 +142,21 @@ impl<T: Send + 'static> Crew<T> {
     /// Waits for all tasks, which should finish in about `time`, and returns their results. The
     /// first error stops them all.
     fn results(mut self, time: Duration, stop: Stop<'_>) -> Result<Vec<T>, Error> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut results = Vec::new();
         let mut progress = Progress::new("measuring", time.as_secs());
-        while !self.all.is_empty() && !stop() {
-            std::thread::sleep(LOOK);
-            progress.waits();
-            for (about, result) in std::mem::take(&mut self.all) {
+        while !self.pending.is_empty() && !stop() {
+            std::thread::sleep(POLL_INTERVAL);
+            progress.tick_elapsed();
+            for (label, result) in std::mem::take(&mut self.pending) {
                 match result.try_recv() {
-                    Err(TryRecvError::Empty) if begun.elapsed() < time + OVERDUE => {
-                        self.all.push((about, result))
+                    Err(TryRecvError::Empty) if started.elapsed() < time + GRACE_PERIOD => {
+                        self.pending.push((label, result))
                     }
-                    ended => {
+                    outcome => {
                         progress.clear();
-                        let ended = ended.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
-                        results.push(ended.map_err(|why| Error::io(Path::new(&about), &why))?);
+                        let outcome = outcome.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
+                        results.push(outcome.map_err(|why| Error::io(Path::new(&label), &why))?);
                     }
                 }
             }
@@ -165,33 +166,33 @@ impl<T: Send + 'static> Crew<T> {
     }
 }
 
-impl<T> Drop for Crew<T> {
+impl<T> Drop for TaskGroup<T> {
     /// Stops all tasks, so that none is still writing when the scratch directory is removed.
     fn drop(&mut self) {
-        self.over.store(true, Ordering::SeqCst);
+        self.stopped.store(true, Ordering::SeqCst);
         self.machines.drain(..).for_each(Machine::shutdown);
     }
 }
 
 /// Ticks at a fixed interval. Clones tick at the same instants, and missed ticks are skipped.
 #[derive(Clone)]
-struct Beat {
-    begun: Instant,
-    pace: Duration,
-    time: Duration,
-    over: Arc<AtomicBool>,
+struct Ticker {
+    started: Instant,
+    interval: Duration,
+    duration: Duration,
+    stopped: Arc<AtomicBool>,
 }
 
-impl Beat {
+impl Ticker {
     /// Blocks the thread until the next tick. Returns false if there are no more ticks. Host timers
     /// are not used, because they have millisecond resolution and a different phase on each host.
-    fn next(&self) -> bool {
-        let now = nanos(self.begun.elapsed());
-        let pace = nanos(self.pace);
-        let due = Duration::from_nanos(now + pace - now % pace);
-        while due < self.time && !self.over.load(Ordering::SeqCst) {
-            let Some(wait) = due.checked_sub(self.begun.elapsed()) else { return true };
-            std::thread::sleep(wait.min(LOOK));
+    fn wait(&self) -> bool {
+        let now = nanos(self.started.elapsed());
+        let interval = nanos(self.interval);
+        let due = Duration::from_nanos(now + interval - now % interval);
+        while due < self.duration && !self.stopped.load(Ordering::SeqCst) {
+            let Some(wait) = due.checked_sub(self.started.elapsed()) else { return true };
+            std::thread::sleep(wait.min(POLL_INTERVAL));
         }
         false
     }
@@ -199,44 +200,49 @@ impl Beat {
 
 /// Receives each sample immediately, so that earlier samples survive if a task is stalled when a
 /// signal arrives.
-type Taken = mpsc::Sender<u64>;
+type SampleSink = mpsc::Sender<u64>;
 
-async fn syncs(
+async fn sample_fsyncs(
     host: Host,
     value: Size,
-    beat: Beat,
-    [appends, syncs]: [Taken; 2],
+    ticker: Ticker,
+    [appends, syncs]: [SampleSink; 2],
 ) -> io::Result<()> {
     let log = Log::open(&host, value).await?;
     let mut first = true;
-    while beat.next() | std::mem::take(&mut first) {
+    while ticker.wait() | std::mem::take(&mut first) {
         let [append, sync] = log.write().await?;
         _ = (appends.send(append), syncs.send(sync));
     }
     Ok(())
 }
 
-async fn round_trips(host: Host, peer: String, beat: Beat, taken: Taken) -> io::Result<()> {
-    let mut link = Link::to(host, &peer).await?;
+async fn sample_round_trips(
+    host: Host,
+    peer: String,
+    ticker: Ticker,
+    sink: SampleSink,
+) -> io::Result<()> {
+    let mut link = Link::connect(host, &peer).await?;
     let mut first = true;
-    while beat.next() | std::mem::take(&mut first) {
-        _ = taken.send(link.round_trip().await?);
+    while ticker.wait() | std::mem::take(&mut first) {
+        _ = sink.send(link.round_trip().await?);
     }
     Ok(())
 }
 
 /// Samples how late timers fire. The timers run back to back, so that every pause of the process is
 /// observed.
-async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
+async fn sample_timers(host: Host, ticker: Ticker, sink: SampleSink) -> io::Result<()> {
     let clock = host.clock();
     let mut due = clock.now();
-    let end = clock.now() + beat.time;
+    let end = clock.now() + ticker.duration;
     while due < end {
-        due = due + beat.pace;
+        due = due + ticker.interval;
         clock.sleep_until(due).await;
         let late = clock.now().since(due);
-        _ = taken.send(nanos(late));
-        if late > beat.pace {
+        _ = sink.send(nanos(late));
+        if late > ticker.interval {
             due = due + late;
         }
     }
@@ -244,156 +250,191 @@ async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
 }
 
 /// Samples the time from spawning a task on a sleeping thread until the task runs.
-async fn wakings(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
+async fn sample_wakeups(host: Host, ticker: Ticker, sink: SampleSink) -> io::Result<()> {
     let other = host.thread("sleeps");
-    while beat.next() {
-        let took = taken.clone();
-        let handed = Instant::now();
-        other.spawn("wakes", async move { _ = took.send(nanos(handed.elapsed())) }).join().await;
+    while ticker.wait() {
+        let task_sink = sink.clone();
+        let spawned = Instant::now();
+        other
+            .spawn("wakes", async move { _ = task_sink.send(nanos(spawned.elapsed())) })
+            .join()
+            .await;
     }
     Ok(())
 }
 
 impl Survey {
     /// Samples latencies for `time`, and adds them to the earlier samples.
-    pub fn latencies(
+    pub fn measure_latencies(
         &mut self,
-        plan: &Plan<'_>,
+        config: &SurveyConfig<'_>,
         time: Duration,
         stop: Stop<'_>,
     ) -> Result<(), Error> {
-        let mut crew = Crew::new();
-        let begun = Instant::now();
-        let over = Arc::clone(&crew.over);
-        let beat = |pace| Beat { begun, pace, time, over: Arc::clone(&over) };
-        let mut all = Vec::new();
-        let mut taken = |of: Of| {
-            let (taken, samples) = mpsc::channel();
-            all.push((of, samples));
-            taken
+        let mut tasks = TaskGroup::new();
+        let started = Instant::now();
+        let stopped = Arc::clone(&tasks.stopped);
+        let ticker =
+            |interval| Ticker { started, interval, duration: time, stopped: Arc::clone(&stopped) };
+        let mut receivers = Vec::new();
+        let mut sink = |kind: SampleKind| {
+            let (sink, samples) = mpsc::channel();
+            receivers.push((kind, samples));
+            sink
         };
-        let records = plan.bytes.0 / 2 / plan.value.0 / plan.writers;
-        if records == 0 || plan.bytes.0 < 1_000_000 {
+        let records = config.bytes.0 / 2 / config.value.0 / config.writers;
+        if records == 0 || config.bytes.0 < 1_000_000 {
             return Err(Error::usage(
                 "--bytes is too small: it must be at least 1MB, and at least twice --value",
             ));
         }
-        if let Some(scratch) = plan.scratch {
+        if let Some(scratch) = config.scratch {
             self.in_memory = scratch.is_in_memory();
-            let pace = Duration::from_nanos((1_000_000_000 / plan.rate).max(nanos(time) / records));
-            let about = scratch.within.display().to_string();
-            for _ in 0..plan.writers {
-                crew.start(&about, Some(&scratch.path), |host| {
-                    syncs(host, plan.value, beat(pace), [Of::Append, Of::Sync].map(&mut taken))
+            let interval =
+                Duration::from_nanos((1_000_000_000 / config.rate).max(nanos(time) / records));
+            let label = scratch.parent.display().to_string();
+            for _ in 0..config.writers {
+                tasks.start(&label, Some(&scratch.path), |host| {
+                    sample_fsyncs(
+                        host,
+                        config.value,
+                        ticker(interval),
+                        [SampleKind::Append, SampleKind::Fsync].map(&mut sink),
+                    )
                 })?;
             }
         }
-        for peer in plan.peers {
-            crew.start(&format!("peer {peer}"), None, |host| {
-                round_trips(host, peer.clone(), beat(PACE), taken(Of::RoundTrip(peer.clone())))
+        for peer in config.peers {
+            tasks.start(&format!("peer {peer}"), None, |host| {
+                sample_round_trips(
+                    host,
+                    peer.clone(),
+                    ticker(SAMPLE_INTERVAL),
+                    sink(SampleKind::RoundTrip(peer.clone())),
+                )
             })?;
         }
         // Use a different interval, so that these samples do not coincide with the others.
-        crew.start("threads", None, |host| wakings(host, beat(PACE * 13 / 7), taken(Of::Wake)))?;
-        crew.start("timers", None, |host| timers(host, beat(PACE), taken(Of::Timer)))?;
-        crew.results(time, stop)?;
-        for (of, samples) in all {
-            self.ns.entry(of).or_default().extend(samples.try_iter());
+        tasks.start("threads", None, |host| {
+            sample_wakeups(host, ticker(SAMPLE_INTERVAL * 13 / 7), sink(SampleKind::Wake))
+        })?;
+        tasks.start("timers", None, |host| {
+            sample_timers(host, ticker(SAMPLE_INTERVAL), sink(SampleKind::Timer))
+        })?;
+        tasks.results(time, stop)?;
+        for (kind, samples) in receivers {
+            self.ns.entry(kind).or_default().extend(samples.try_iter());
         }
-        self.time += if stop() { begun.elapsed().min(time) } else { time };
+        self.time += if stop() { started.elapsed().min(time) } else { time };
         Ok(())
     }
 
     /// Measures the bandwidths one at a time, in about `time` in total. A measurement that a signal
     /// interrupts is discarded.
-    pub fn bandwidths(
+    pub fn measure_bandwidths(
         &mut self,
-        plan: &Plan<'_>,
+        config: &SurveyConfig<'_>,
         time: Duration,
         stop: Stop<'_>,
     ) -> Result<(), Error> {
-        let each = time / (2 + plan.peers.len() as u32);
-        let bytes = plan.bytes.0 / 2;
-        let whole = || !stop();
-        if let Some(scratch) = plan.scratch.filter(|_| whole()) {
-            let both = disk::bandwidths(&scratch.path, bytes, each, whole);
-            let both = both.map_err(|why| Error::io(&scratch.within, &why))?;
-            self.speeds.extend(
+        let time_per_test = time / (2 + config.peers.len() as u32);
+        let bytes = config.bytes.0 / 2;
+        let keep_going = || !stop();
+        if let Some(scratch) = config.scratch.filter(|_| keep_going()) {
+            let disk_rates = disk::bandwidths(&scratch.path, bytes, time_per_test, keep_going);
+            let disk_rates = disk_rates.map_err(|why| Error::io(&scratch.parent, &why))?;
+            self.bandwidths.extend(
                 ["disk_write_bandwidth", "disk_read_bandwidth"]
                     .into_iter()
-                    .zip(both.into_iter().flatten()),
+                    .zip(disk_rates.into_iter().flatten()),
             );
         }
         let mut links = Vec::new();
-        for peer in plan.peers.iter().take_while(|_| whole()) {
-            let mut crew = Crew::new();
+        for peer in config.peers.iter().take_while(|_| keep_going()) {
+            let mut tasks = TaskGroup::new();
             let peer = peer.clone();
-            crew.start(&format!("peer {peer}"), None, |host| async move {
-                Link::to(host, &peer).await?.bandwidth(bytes, each).await
+            tasks.start(&format!("peer {peer}"), None, |host| async move {
+                Link::connect(host, &peer).await?.bandwidth(bytes, time_per_test).await
             })?;
-            links.extend(crew.results(each, stop)?);
+            links.extend(tasks.results(time_per_test, stop)?);
         }
-        self.speeds.extend(
-            links.into_iter().min().filter(|_| whole()).map(|slowest| ("link_bandwidth", slowest)),
+        self.bandwidths.extend(
+            links
+                .into_iter()
+                .min()
+                .filter(|_| keep_going())
+                .map(|slowest| ("link_bandwidth", slowest)),
         );
         Ok(())
     }
 
     /// Returns the sorted samples of each kind that has any.
-    pub fn samples(&self) -> BTreeMap<&Of, Samples> {
-        self.ns.iter().filter_map(|(of, ns)| Some((of, Samples::of(ns)?))).collect()
+    pub fn samples(&self) -> BTreeMap<&SampleKind, Samples> {
+        self.ns.iter().filter_map(|(kind, ns)| Some((kind, Samples::new(ns)?))).collect()
     }
 
     /// Writes the measurements into `constants`.
-    pub fn enter(&self, plan: &Plan<'_>, constants: &mut Constants) -> Result<(), Error> {
+    pub fn update_profile(
+        &self,
+        config: &SurveyConfig<'_>,
+        constants: &mut Constants,
+    ) -> Result<(), Error> {
         let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let here = format!("Measured on {}, {}", name.trim(), today().map_err(Error::usage)?);
-        let origin = |of: &Samples, what: &str| {
-            format!("{here}: {} {what}, in {} s.", of.count(), self.time.as_secs().max(1))
+        let measured_on =
+            format!("Measured on {}, {}", name.trim(), today().map_err(Error::usage)?);
+        let origin = |kind: &Samples, what: &str| {
+            format!("{measured_on}: {} {what}, in {} s.", kind.count(), self.time.as_secs().max(1))
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from).min(256);
         constants.set(
             "cores",
             &cores.to_string(),
-            &format!("{here}: the cores available to the process."),
+            &format!("{measured_on}: the cores available to the process."),
         );
-        for (name, speed) in &self.speeds {
-            let origin =
-                format!("{here}: one burst of at most {}.", show_size(Size(plan.bytes.0 / 2)));
+        for (name, speed) in &self.bandwidths {
+            let origin = format!(
+                "{measured_on}: one burst of at most {}.",
+                show_size(Size(config.bytes.0 / 2))
+            );
             constants.set(name, &show_rate(*speed), &origin);
         }
         let all = self.samples();
         let machine = constants.hardware.clone();
         // Subtract the transfer time, which the model adds separately.
-        let moved_ns = |speed: Rate| plan.value.0 * 1_000_000_000 / speed.0;
+        let transfer_ns = |speed: Rate| config.value.0 * 1_000_000_000 / speed.0;
         if let (Some(appends), Some(syncs), Some(scratch)) =
-            (all.get(&Of::Append), all.get(&Of::Sync), plan.scratch)
+            (all.get(&SampleKind::Append), all.get(&SampleKind::Fsync), config.scratch)
         {
             let what =
-                format!("appends of {} in {}", show_size(plan.value), scratch.within.display());
-            let ns = appends.at(HALF).saturating_sub(moved_ns(machine.cache_bandwidth));
+                format!("appends of {} in {}", show_size(config.value), scratch.parent.display());
+            let ns = appends.quantile(P50).saturating_sub(transfer_ns(machine.cache_bandwidth));
             let time = Duration::from_nanos(rounded(ns).min(1_000_000_000));
             constants.set("cache_operation", &show(time), &origin(appends, &what));
             constants.set("disk_operation", "0ns", "Included in the measured disk_sync.");
-            let flush = syncs.less(moved_ns(machine.disk_write_bandwidth));
-            let flush = show_quantiles(&flush.whole());
+            let flush = syncs.quantiles_minus(transfer_ns(machine.disk_write_bandwidth));
+            let flush = show_quantiles(&flush.to_quantiles());
             let what = format!("fsyncs after {what}, excluding the transfer time");
             constants.set("disk_sync", &flush, &origin(syncs, &what));
         }
-        let links = plan
+        let links = config
             .peers
             .iter()
-            .filter_map(|peer| Some((peer, all.get(&Of::RoundTrip(peer.clone()))?)));
-        if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.at(HALF)) {
-            let way = trips.less(0).one_way().whole();
+            .filter_map(|peer| Some((peer, all.get(&SampleKind::RoundTrip(peer.clone()))?)));
+        if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.quantile(P50)) {
+            let one_way = trips.quantiles_minus(0).one_way().to_quantiles();
             let origin = origin(trips, &format!("round trips to {peer}"));
-            constants.set("link_latency", &show_quantiles(&way.map(rounded)), &origin);
+            constants.set("link_latency", &show_quantiles(&one_way.map(rounded)), &origin);
         }
-        for (of, name, what) in
-            [(Of::Timer, "timer_lateness", "timers"), (Of::Wake, "thread_wake", "thread wake-ups")]
-        {
-            let Some(samples) = all.get(&of) else { continue };
-            constants.set(name, &show_quantiles(&samples.less(0).whole()), &origin(samples, what));
+        for (kind, name, what) in [
+            (SampleKind::Timer, "timer_lateness", "timers"),
+            (SampleKind::Wake, "thread_wake", "thread wake-ups"),
+        ] {
+            let Some(samples) = all.get(&kind) else { continue };
+            constants.set(
+                name,
+                &show_quantiles(&samples.quantiles_minus(0).to_quantiles()),
+                &origin(samples, what),
+            );
         }
         Ok(())
     }

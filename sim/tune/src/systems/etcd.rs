@@ -9,45 +9,45 @@
 use host::unit::Size;
 use kernel::profile::Hardware;
 
-use super::system::{Advice, Given, LADDER_MS, System, Timing, whole_ms};
+use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, Timing, ceil_ms};
 use crate::machine::round_trip;
-use crate::machine::shape::HALF;
+use crate::machine::shape::P50;
 
 const ELECTION_MAX_MS: u64 = 50_000;
 /// The minimum number of heartbeat intervals per election timeout.
-const BEATS_MIN: u64 = 5;
+const HEARTBEATS_MIN: u64 = 5;
 
 /// `--for etcd`.
 pub const ETCD: System = System {
-    word: "etcd",
-    usual: timing(100, 1_000),
+    name: "etcd",
+    defaults: timing(100, 1_000),
     value_max: Size(1_572_864),
     candidates: || {
-        LADDER_MS
+        CANDIDATE_TIMEOUTS_MS
             .iter()
-            .flat_map(|ms| [10, BEATS_MIN].map(|beats| timing(ms / beats, *ms)))
+            .flat_map(|ms| [10, HEARTBEATS_MIN].map(|beats| timing(ms / beats, *ms)))
             .collect()
     },
-    read,
+    parse,
     knobs: |t| {
         vec![
             ("heartbeat-interval", t.heartbeat.as_millis().to_string()),
             ("election-timeout", t.election_ms().to_string()),
         ]
     },
-    settings: |t| {
+    format_settings: |t| {
         format!(
             "--heartbeat-interval={} --election-timeout={}",
             t.heartbeat.as_millis(),
             t.election_ms()
         )
     },
-    ours: |timing| timing,
-    config: &[("wal_thread", "raft"), ("missed_ticks", "drop"), ("disk_patience", "1h")],
+    store_timing: |timing| timing,
+    store_config: &[("wal_thread", "raft"), ("missed_ticks", "drop"), ("disk_patience", "1h")],
     advice,
-    no_leader: None,
-    writes: None,
-    differs: &[
+    no_leader_caveat: None,
+    write_latency_caveat: None,
+    differences: &[
         "The simulation ran Wavetank's store, configured to match the source of etcd 3.5.16: one \
          tick is one heartbeat interval, fsyncs block the loop that sends heartbeats, and \
          pre-vote is on (etcd 3.4 needs --pre-vote for that).",
@@ -58,15 +58,15 @@ pub const ETCD: System = System {
 
 const fn timing(heartbeat: u64, election: u64) -> Timing {
     let ticks = election / heartbeat;
-    Timing::of(heartbeat, heartbeat, [ticks * heartbeat, (2 * ticks - 1) * heartbeat])
+    Timing::from_ms(heartbeat, heartbeat, [ticks * heartbeat, (2 * ticks - 1) * heartbeat])
 }
 
-fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
-    let heartbeat = given.millis(&["heartbeat", "heartbeat-interval"], usual.heartbeat)?;
-    let election = given.millis(&["election", "election-timeout"], usual.election.min)?;
-    if !(BEATS_MIN * heartbeat..=ELECTION_MAX_MS).contains(&election) {
+fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
+    let heartbeat = overrides.millis(&["heartbeat", "heartbeat-interval"], defaults.heartbeat)?;
+    let election = overrides.millis(&["election", "election-timeout"], defaults.election.min)?;
+    if !(HEARTBEATS_MIN * heartbeat..=ELECTION_MAX_MS).contains(&election) {
         return Err(format!(
-            "etcd requires an election timeout between {BEATS_MIN} times the heartbeat interval \
+            "etcd requires an election timeout between {HEARTBEATS_MIN} times the heartbeat interval \
              and {ELECTION_MAX_MS} ms"
         ));
     }
@@ -74,7 +74,7 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
 }
 
 fn advice(machine: &Hardware) -> Advice {
-    let trip = whole_ms(round_trip(machine, HALF));
+    let trip = ceil_ms(round_trip(machine, P50));
     let text = format!(
         "etcd's tuning guide recommends a heartbeat interval of about one round trip, and an \
          election timeout of at least ten: here, {trip} ms and {} ms.",

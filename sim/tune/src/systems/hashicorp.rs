@@ -8,35 +8,37 @@
 
 use host::unit::Size;
 
-use super::system::{Advice, Given, System, Timing};
+use super::system::{Advice, Overrides, System, Timing};
 
 const MULTIPLIERS: std::ops::RangeInclusive<u64> = 1..=10;
 
 /// `--for consul`.
 pub const CONSUL: System = System {
-    word: "consul",
-    usual: timing(5),
+    name: "consul",
+    defaults: timing(5),
     value_max: Size(512 << 10),
     candidates: || MULTIPLIERS.map(timing).collect(),
-    read,
+    parse,
     knobs: |t| vec![("raft_multiplier", multiplier(t).to_string())],
-    settings: |t| format!("performance {{ raft_multiplier = {} }}", multiplier(t)),
-    ours: |t| Timing::at_the_latest(t.election_ms() / 5, t.election_ms() / 2),
-    config: &[("heartbeat_answer", "at_once"), ("disk_patience", "1h")],
+    format_settings: |t| format!("performance {{ raft_multiplier = {} }}", multiplier(t)),
+    store_timing: |t| Timing::for_fixed_timeout(t.election_ms() / 5, t.election_ms() / 2),
+    store_config: &[("heartbeat_answer", "at_once"), ("disk_patience", "1h")],
     advice: |_| {
-        one("Consul's server performance guide recommends 1 in production. The default of 5 is \
-             meant for the smallest machines.")
+        advise_multiplier_one(
+            "Consul's server performance guide recommends 1 in production. The default of 5 is \
+             meant for the smallest machines.",
+        )
     },
-    no_leader: Some(
+    no_leader_caveat: Some(
         "Time without a leader is not estimated. In hashicorp/raft, followers detect a crash \
          after 1 to 3 s times the multiplier, using a timer that heartbeats do not reset, and a \
          majority must detect it. The simulated store works differently.",
     ),
-    writes: Some(
+    write_latency_caveat: Some(
         "Write latency is not estimated. In hashicorp/raft, the leader fsyncs an entry before it \
          sends it, while the simulated store does both concurrently.",
     ),
-    differs: &[
+    differences: &[
         "The simulation ran Wavetank's store, configured to match the source of hashicorp/raft \
          1.5.0: heartbeats do not wait for the disk, so a leader with a stalled disk stays \
          leader but serves no requests. A real leader steps down after 0.5 s times the \
@@ -47,29 +49,31 @@ pub const CONSUL: System = System {
 
 /// `--for nomad`.
 pub const NOMAD: System = System {
-    word: "nomad",
-    usual: timing(1),
-    settings: |t| format!("server {{ raft_multiplier = {} }}", multiplier(t)),
+    name: "nomad",
+    defaults: timing(1),
+    format_settings: |t| format!("server {{ raft_multiplier = {} }}", multiplier(t)),
     advice: |_| {
-        one("Nomad's manual recommends 1 for servers that are less than 10 ms apart, and more \
-             for slow or unreliable networks.")
+        advise_multiplier_one(
+            "Nomad's manual recommends 1 for servers that are less than 10 ms apart, and more \
+             for slow or unreliable networks.",
+        )
     },
     ..CONSUL
 };
 
 const fn timing(multiplier: u64) -> Timing {
-    Timing::of(1, 200 * multiplier, [1_000 * multiplier, 2_000 * multiplier])
+    Timing::from_ms(1, 200 * multiplier, [1_000 * multiplier, 2_000 * multiplier])
 }
 
 fn multiplier(timing: Timing) -> u64 {
     timing.election.min.as_secs()
 }
 
-fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
-    Ok(given.number("raft_multiplier", MULTIPLIERS)?.map_or(usual, timing))
+fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
+    Ok(overrides.number("raft_multiplier", MULTIPLIERS)?.map_or(defaults, timing))
 }
 
 /// Returns advice that recommends a multiplier of 1.
-fn one(text: &str) -> Advice {
+fn advise_multiplier_one(text: &str) -> Advice {
     Advice { text: text.to_string(), timing: Some(timing(1)) }
 }

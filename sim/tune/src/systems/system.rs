@@ -10,7 +10,7 @@ use kernel::changes::parse_setting;
 use kernel::error::Error;
 
 /// The election timeouts to try, in milliseconds. Each system uses those that it allows.
-pub const LADDER_MS: [u64; 20] = [
+pub const CANDIDATE_TIMEOUTS_MS: [u64; 20] = [
     50, 100, 150, 200, 300, 400, 500, 750, 1_000, 1_500, 2_000, 3_000, 4_000, 5_000, 7_500, 10_000,
     15_000, 20_000, 30_000, 50_000,
 ];
@@ -30,8 +30,8 @@ pub struct Timing {
 
 impl Timing {
     /// Creates a timing from values in milliseconds.
-    pub const fn of(tick: u64, heartbeat: u64, [least, most]: [u64; 2]) -> Timing {
-        let election = Span { min: Duration::from_millis(least), max: Duration::from_millis(most) };
+    pub const fn from_ms(tick: u64, heartbeat: u64, [min, max]: [u64; 2]) -> Timing {
+        let election = Span { min: Duration::from_millis(min), max: Duration::from_millis(max) };
         Timing {
             tick: Duration::from_millis(tick),
             heartbeat: Duration::from_millis(heartbeat),
@@ -43,8 +43,8 @@ impl Timing {
     /// without contact. The store's followers must randomise their timeouts, or they would all
     /// start elections together. The range is 80% to 100% of `timeout_ms`, which errs on the safe
     /// side.
-    pub fn at_the_latest(heartbeat: u64, silence: u64) -> Timing {
-        Timing::of((silence / 200).max(1), heartbeat, [silence * 4 / 5, silence])
+    pub fn for_fixed_timeout(heartbeat: u64, timeout_ms: u64) -> Timing {
+        Timing::from_ms((timeout_ms / 200).max(1), heartbeat, [timeout_ms * 4 / 5, timeout_ms])
     }
 
     pub fn election_ms(self) -> u64 {
@@ -64,58 +64,58 @@ pub struct Advice {
 #[derive(Debug)]
 pub struct System {
     /// The name that `--for` accepts.
-    pub(crate) word: &'static str,
+    pub(crate) name: &'static str,
     /// The system's default timing.
-    pub(crate) usual: Timing,
+    pub(crate) defaults: Timing,
     /// The largest value that the system accepts by default.
     pub(crate) value_max: Size,
     /// Returns the settings to try, in ascending order of election timeout.
     pub(crate) candidates: fn() -> Vec<Timing>,
     /// Parses `--now`. Its second argument has the defaults for settings that are not given.
-    pub(super) read: fn(&mut Given, Timing) -> Result<Timing, String>,
+    pub(super) parse: fn(&mut Overrides, Timing) -> Result<Timing, String>,
     /// Returns the settings' names and values, for table columns.
     pub(crate) knobs: fn(Timing) -> Vec<(&'static str, String)>,
     /// Formats the settings in the syntax of the system's configuration.
-    pub(crate) settings: fn(Timing) -> String,
+    pub(crate) format_settings: fn(Timing) -> String,
     /// Converts the system's timing to the store's equivalent.
-    pub(crate) ours: fn(Timing) -> Timing,
+    pub(crate) store_timing: fn(Timing) -> Timing,
     /// The other store settings that make it resemble the system.
-    pub(crate) config: &'static [(&'static str, &'static str)],
+    pub(crate) store_config: &'static [(&'static str, &'static str)],
     /// Returns the recommendation of the system's developers.
     pub(crate) advice: fn(&Hardware) -> Advice,
     /// If the store's time without a leader does not apply to the system, the explanation to print
     /// instead.
-    pub(crate) no_leader: Option<&'static str>,
+    pub(crate) no_leader_caveat: Option<&'static str>,
     /// If the store's write latency does not apply to the system, the explanation to print instead.
-    pub(crate) writes: Option<&'static str>,
+    pub(crate) write_latency_caveat: Option<&'static str>,
     /// Notes on the source that the configuration is based on, and on the remaining differences.
-    pub(crate) differs: &'static [&'static str],
+    pub(crate) differences: &'static [&'static str],
 }
 
 impl System {
     /// Formats `store_config` as lines of `[cluster.config]`.
     pub(crate) fn config_lines(&self) -> String {
-        self.config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
+        self.store_config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
     }
 
     /// Parses the current settings from `--now`.
-    pub(crate) fn today(&self, now: &[(String, String)]) -> Result<Timing, Error> {
-        let wrong = |why| Error::usage(format!("--now: {why}"));
+    pub(crate) fn current_timing(&self, now: &[(String, String)]) -> Result<Timing, Error> {
+        let usage_error = |why| Error::usage(format!("--now: {why}"));
         // Also accept space-separated flags, which is how etcd's settings are printed.
         let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let left = now.iter().flat_map(|one| one.split(" --")).map(parse_setting);
-        let left = left.collect::<Result<_, _>>().map_err(wrong)?;
-        let mut given = Given { left, known: Vec::new() };
-        let timing = (self.read)(&mut given, self.usual).map_err(wrong)?;
-        match given.left.first() {
+        let remaining = now.iter().flat_map(|one| one.split(" --")).map(parse_setting);
+        let remaining = remaining.collect::<Result<_, _>>().map_err(usage_error)?;
+        let mut overrides = Overrides { remaining, known_names: Vec::new() };
+        let timing = (self.parse)(&mut overrides, self.defaults).map_err(usage_error)?;
+        match overrides.remaining.first() {
             None => Ok(timing),
-            Some((key, _)) if given.known.contains(&key.as_str()) => {
-                Err(wrong(format!("`{key}` is given twice")))
+            Some((key, _)) if overrides.known_names.contains(&key.as_str()) => {
+                Err(usage_error(format!("`{key}` is given twice")))
             }
-            Some((key, _)) => Err(wrong(format!(
+            Some((key, _)) => Err(usage_error(format!(
                 "{} has no setting `{key}`; its settings are {}",
-                self.word,
-                given.known.join(", ")
+                self.name,
+                overrides.known_names.join(", ")
             ))),
         }
     }
@@ -123,18 +123,20 @@ impl System {
 
 /// The settings from `--now`, which a system's parser takes one by one.
 #[derive(Debug)]
-pub struct Given {
-    left: Vec<(String, String)>,
-    known: Vec<&'static str>,
+pub struct Overrides {
+    remaining: Vec<(String, String)>,
+    known_names: Vec<&'static str>,
 }
 
-impl Given {
+impl Overrides {
     /// Removes the setting that has one of `names`, and returns its key and value.
     pub fn take(&mut self, names: &[&'static str]) -> Option<(String, String)> {
-        self.known.extend(names);
-        let at =
-            self.left.iter().position(|(key, _)| names.contains(&key.trim_start_matches('-')))?;
-        let (key, value) = self.left.remove(at);
+        self.known_names.extend(names);
+        let index = self
+            .remaining
+            .iter()
+            .position(|(key, _)| names.contains(&key.trim_start_matches('-')))?;
+        let (key, value) = self.remaining.remove(index);
         Some((key, value.trim_matches('"').to_string()))
     }
 
@@ -153,8 +155,8 @@ impl Given {
 
     /// Takes a duration setting, and returns it in milliseconds. A bare number means milliseconds,
     /// as in etcd and Kafka.
-    pub fn millis(&mut self, names: &[&'static str], usual: Duration) -> Result<u64, String> {
-        let Some((key, value)) = self.take(names) else { return Ok(usual.as_millis() as u64) };
+    pub fn millis(&mut self, names: &[&'static str], default: Duration) -> Result<u64, String> {
+        let Some((key, value)) = self.take(names) else { return Ok(default.as_millis() as u64) };
         millis(&value).map_err(|why| format!("{key}: {why}"))
     }
 }
@@ -172,6 +174,6 @@ pub fn millis(text: &str) -> Result<u64, String> {
 }
 
 /// Rounds `time` up to whole milliseconds, and to at least 1.
-pub fn whole_ms(time: Duration) -> u64 {
+pub fn ceil_ms(time: Duration) -> u64 {
     (time.as_micros() as u64).div_ceil(1_000).max(1)
 }

@@ -8,7 +8,7 @@
 
 use host::unit::{Size, show};
 
-use super::system::{Advice, Given, LADDER_MS, System, TIMEOUT_MAX_MS, Timing};
+use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, TIMEOUT_MAX_MS, Timing};
 
 const TICK: &str = "raft-base-tick-interval";
 const HEARTBEAT: &str = "raft-heartbeat-ticks";
@@ -16,29 +16,33 @@ const ELECTION: &str = "raft-election-timeout-ticks";
 
 /// `--for tikv`.
 pub const TIKV: System = System {
-    word: "tikv",
-    usual: timing(1_000, 2, 10),
+    name: "tikv",
+    defaults: timing(1_000, 2, 10),
     value_max: Size(8 << 20),
     candidates: || {
-        LADDER_MS.iter().filter(|ms| **ms >= 1_000).map(|ms| timing(ms / 10, 2, 10)).collect()
+        CANDIDATE_TIMEOUTS_MS
+            .iter()
+            .filter(|ms| **ms >= 1_000)
+            .map(|ms| timing(ms / 10, 2, 10))
+            .collect()
     },
-    read,
+    parse,
     knobs: |t| vec![(TICK, show(t.tick))],
-    settings,
-    ours: |timing| timing,
-    config: &[("missed_ticks", "drop"), ("disk_patience", "1h")],
+    format_settings,
+    store_timing: |timing| timing,
+    store_config: &[("missed_ticks", "drop"), ("disk_patience", "1h")],
     advice: |_| Advice {
         text: "TiDB's manual gives no rule for this timeout. It gives members in distant data \
              centres more ticks, so that they do not become leader."
             .to_string(),
         timing: None,
     },
-    no_leader: None,
-    writes: Some(
+    no_leader_caveat: None,
+    write_latency_caveat: Some(
         "Write latency is not estimated. In TiKV, writes go through RocksDB and transactions, \
          which the simulated store does not have.",
     ),
-    differs: &[
+    differences: &[
         "The simulation ran one group of Wavetank's store on TiKV's own Raft library, configured \
          to match the source of TiKV 8: a separate thread writes the log, so a leader with a \
          stalled disk stays leader but serves no requests. TiKV had no such thread before 8.0.",
@@ -50,10 +54,10 @@ pub const TIKV: System = System {
 };
 
 const fn timing(tick: u64, heartbeat: u64, election: u64) -> Timing {
-    Timing::of(tick, heartbeat * tick, [election * tick, (2 * election - 1) * tick])
+    Timing::from_ms(tick, heartbeat * tick, [election * tick, (2 * election - 1) * tick])
 }
 
-fn settings(timing: Timing) -> String {
+fn format_settings(timing: Timing) -> String {
     let [tick, heartbeat, election] =
         [timing.tick, timing.heartbeat, timing.election.min].map(|t| t.as_millis());
     format!(
@@ -65,10 +69,10 @@ fn settings(timing: Timing) -> String {
     )
 }
 
-fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
-    let tick = given.millis(&[TICK], usual.tick)?;
-    let heartbeat = given.number(HEARTBEAT, 1..=1_000)?.unwrap_or(2);
-    let election = given.number(ELECTION, 2..=1_000)?.unwrap_or(10);
+fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
+    let tick = overrides.millis(&[TICK], defaults.tick)?;
+    let heartbeat = overrides.number(HEARTBEAT, 1..=1_000)?.unwrap_or(2);
+    let election = overrides.number(ELECTION, 2..=1_000)?.unwrap_or(10);
     if heartbeat >= election {
         return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".to_string());
     }

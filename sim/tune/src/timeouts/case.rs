@@ -10,21 +10,21 @@ use std::time::Duration;
 use host::unit::{Size, show, show_size, show_span};
 use kernel::text::toml_string;
 
-use super::trouble::Trouble;
+use super::disruption::Disruption;
 use crate::machine::constants::Constants;
 use crate::machine::load::{Clients, Load};
-use crate::machine::shape::{ALL, HALF};
-use crate::machine::{round_trip, sync};
+use crate::machine::shape::{P50, P100};
+use crate::machine::{fsync_latency, round_trip};
 use crate::systems::{System, Timing};
 
 /// The limit on the median round trip, because the store's client has a connect timeout of 500 ms.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(450);
 const SYNC_MAX: Duration = Duration::from_secs(1);
-const TROUBLES_MAX: usize = 16;
+const DISRUPTIONS_MAX: usize = 16;
 /// The time allowed for electing a leader despite split votes, in maximum election timeouts.
-const ROUNDS: u32 = 12;
+const ELECTION_ROUNDS: u32 = 12;
 /// The scenario keys that differ between a study's cells.
-pub const KEYS: [&str; 5] = ["heartbeat", "election_timeout", "tick", "boot", "duration"];
+pub const CELL_KEYS: [&str; 5] = ["heartbeat", "election_timeout", "tick", "boot", "duration"];
 
 /// The cluster to find timeouts for.
 #[derive(Clone)]
@@ -36,67 +36,70 @@ pub struct Case {
     /// The cluster size and write load.
     pub load: Load,
     /// The disruptions given with `--survive`.
-    pub survive: Vec<Trouble>,
+    pub survive: Vec<Disruption>,
 }
 
 /// A condition under which settings are tested. Each has its own scenario.
 #[derive(Clone, Debug)]
 pub enum Test {
     /// No faults, only the hosts' own tail latencies.
-    Calm,
+    NoFaults,
     /// The leader crashes.
     Crash,
-    /// A disruption, with its index in [`Case::troubles`].
-    Trouble(usize, Trouble),
+    /// A disruption, with its index in [`Case::disruptions`].
+    Disruption(usize, Disruption),
 }
 
 impl Test {
     /// The name of the test's scenario.
     pub fn name(&self) -> String {
         match self {
-            Test::Calm => "calm".to_string(),
+            Test::NoFaults => "calm".to_string(),
             Test::Crash => "crash".to_string(),
-            Test::Trouble(at, trouble) => format!("{}_{}", trouble.kind, at + 1),
+            Test::Disruption(index, disruption) => format!("{}_{}", disruption.kind, index + 1),
         }
     }
 }
 
 impl Case {
     /// Rejects inputs that are outside the limits of the system or of the search.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), String> {
         let machine = &self.machine.hardware;
-        let System { word, value_max, .. } = self.system;
+        let System { name: word, value_max, .. } = self.system;
         if self.load.value > *value_max {
             return Err(format!(
                 "--value: by default, {word} accepts values of at most {}",
                 show_size(*value_max)
             ));
         }
-        if round_trip(machine, HALF) > ROUND_TRIP_MAX || sync(machine, HALF) > SYNC_MAX {
+        if round_trip(machine, P50) > ROUND_TRIP_MAX || fsync_latency(machine, P50) > SYNC_MAX {
             let [trip, sync] = [ROUND_TRIP_MAX, SYNC_MAX].map(show);
             return Err(format!(
                 "the median round trip must be at most {trip}, and the median fsync at most {sync}"
             ));
         }
-        if self.survive.len() > TROUBLES_MAX {
-            return Err(format!("--survive: at most {TROUBLES_MAX} disruptions are allowed"));
+        if self.survive.len() > DISRUPTIONS_MAX {
+            return Err(format!("--survive: at most {DISRUPTIONS_MAX} disruptions are allowed"));
         }
         Ok(())
     }
 
     /// Returns the disruptions from `--survive`, followed by the default ones that none of those
     /// covers.
-    pub fn troubles(&self) -> Vec<Trouble> {
-        let mut assumed = Trouble::of(&self.machine.hardware);
+    pub fn disruptions(&self) -> Vec<Disruption> {
+        let mut assumed = Disruption::defaults(&self.machine.hardware);
         assumed.retain(|one| !self.survive.iter().any(|named| named.covers(one)));
         [self.survive.clone(), assumed].concat()
     }
 
     /// Returns all tests, in this order: no faults, a leader crash, then each disruption.
     pub fn tests(&self) -> Vec<Test> {
-        let troubles =
-            self.troubles().into_iter().enumerate().map(|(at, one)| Test::Trouble(at, one));
-        [Test::Calm, Test::Crash].into_iter().chain(troubles).collect()
+        let disruptions = self
+            .disruptions()
+            .into_iter()
+            .enumerate()
+            .map(|(index, one)| Test::Disruption(index, one));
+        [Test::NoFaults, Test::Crash].into_iter().chain(disruptions).collect()
     }
 
     /// The clients that produce the load on this hardware.
@@ -106,28 +109,29 @@ impl Case {
 
     /// Returns the variants for the sensitivity checks, each with one input changed, as
     /// `(directory suffix, description, case)`.
-    pub fn others(&self) -> Vec<(&'static str, String, Case)> {
-        let on = |machine| Case { machine, ..self.clone() };
-        let under = |load| Case { load, ..self.clone() };
-        let twice = |one: Trouble| Trouble { lasts: 2 * one.lasts, ..one };
-        let survive = self.troubles().into_iter().map(twice).collect();
-        let disk = self.machine.with_syncs("Four times the original latency.", |ns| 4 * ns);
+    pub fn variants(&self) -> Vec<(&'static str, String, Case)> {
+        let with_profile = |machine| Case { machine, ..self.clone() };
+        let with_load = |load| Case { load, ..self.clone() };
+        let doubled =
+            |disruption: Disruption| Disruption { lasts: 2 * disruption.lasts, ..disruption };
+        let survive = self.disruptions().into_iter().map(doubled).collect();
+        let disk = self.machine.map_fsync_latency("Four times the original latency.", |ns| 4 * ns);
         let link =
-            self.machine.with_links("The original latency plus 25 ms.", |ns| ns + 25_000_000);
+            self.machine.map_link_latency("The original latency plus 25 ms.", |ns| ns + 25_000_000);
         let value = Size(10 * self.load.value.0);
         let members = self.load.members + 2;
         let mut all = vec![
             ("troubles", "disruptions twice as long".to_string(), Case { survive, ..self.clone() }),
-            ("disk", "fsyncs 4 times as slow".to_string(), on(disk)),
-            ("link", "round trip 50 ms longer".to_string(), on(link)),
+            ("disk", "fsyncs 4 times as slow".to_string(), with_profile(disk)),
+            ("link", "round trip 50 ms longer".to_string(), with_profile(link)),
             (
                 "values",
                 format!("values of {}", show_size(value)),
-                under(Load { value, ..self.load }),
+                with_load(Load { value, ..self.load }),
             ),
-            ("members", format!("{members} members"), under(Load { members, ..self.load })),
+            ("members", format!("{members} members"), with_load(Load { members, ..self.load })),
         ];
-        all.retain(|(.., case)| case.check().is_ok());
+        all.retain(|(.., case)| case.validate().is_ok());
         all
     }
 
@@ -136,16 +140,16 @@ impl Case {
         let scenarios = self.tests().into_iter().map(|test| (test.name(), self.scenario(&test)));
         let profile = (
             "machine".to_string(),
-            self.machine.text("The hardware that `tune` chose timeouts for."),
+            self.machine.to_toml("The hardware that `tune` chose timeouts for."),
         );
         [profile].into_iter().chain(scenarios).collect()
     }
 
     /// The time that clients need to find the leader and reach their steady rate.
-    fn lead(&self) -> Duration {
+    fn warm_up(&self) -> Duration {
         let machine = &self.machine.hardware;
-        let found = 6 * round_trip(machine, HALF) + 3 * sync(machine, HALF);
-        Duration::from_millis(50 + (found + self.clients().pace).as_millis() as u64)
+        let find_leader = 6 * round_trip(machine, P50) + 3 * fsync_latency(machine, P50);
+        Duration::from_millis(50 + (find_leader + self.clients().interval).as_millis() as u64)
     }
 
     fn writes(&self, test: &Test) -> u64 {
@@ -153,41 +157,45 @@ impl Case {
         let during = |time: Duration| rate * time.as_millis() as u64 / 1_000;
         3 * count
             + match test {
-                Test::Calm => (10 * rate).clamp(200, 1_000),
-                Test::Crash => during(self.lead()),
-                Test::Trouble(_, trouble) => during(self.lead() + trouble.lasts),
+                Test::NoFaults => (10 * rate).clamp(200, 1_000),
+                Test::Crash => during(self.warm_up()),
+                Test::Disruption(_, disruption) => during(self.warm_up() + disruption.lasts),
             }
     }
 
-    /// Returns the values of [`KEYS`] that run `test` with `timing`.
+    /// Returns the values of [`CELL_KEYS`] that run `test` with `timing`.
     pub fn cell(&self, test: &Test, timing: Timing) -> [String; 5] {
-        let ours = (self.system.ours)(timing);
-        let election = ROUNDS * ours.election.max + self.lead();
+        let store_timing = (self.system.store_timing)(timing);
+        let election = ELECTION_ROUNDS * store_timing.election.max + self.warm_up();
         let writing = Duration::from_millis(self.writes(test) * 1_000 / self.clients().rate);
         [
-            show(ours.heartbeat),
-            show_span(ours.election),
-            show(ours.tick),
+            show(store_timing.heartbeat),
+            show_span(store_timing.election),
+            show(store_timing.tick),
             show(election),
             show(2 * writing + election),
         ]
     }
 
     fn scenario(&self, test: &Test) -> String {
-        let when = show(self.lead());
+        let when = show(self.warm_up());
         let (title, fault) = match test {
-            Test::Calm => ("Checks for elections when nothing fails".to_string(), Vec::new()),
+            Test::NoFaults => ("Checks for elections when nothing fails".to_string(), Vec::new()),
             Test::Crash => ("The leader crashes".to_string(), vec![("kind", "crash".to_string())]),
-            Test::Trouble(_, trouble) => {
-                let mut keys = vec![("kind", trouble.kind.clone()), ("lasts", show(trouble.lasts))];
-                keys.extend(trouble.keys.iter().map(|(key, value)| (key.as_str(), value.clone())));
-                (format!("Checks whether {trouble} causes an election"), keys)
+            Test::Disruption(_, disruption) => {
+                let mut keys =
+                    vec![("kind", disruption.kind.clone()), ("lasts", show(disruption.lasts))];
+                keys.extend(
+                    disruption.keys.iter().map(|(key, value)| (key.as_str(), value.clone())),
+                );
+                (format!("Checks whether {disruption} causes an election"), keys)
             }
         };
         let mut text = format!("title = {}\nprofile = \"machine.toml\"\n\n", toml_string(&title));
-        text += &self.load.tables(self.clients(), self.writes(test));
-        let dial = (2 * round_trip(&self.machine.hardware, ALL)).as_millis().clamp(200, 60_000);
-        text += &format!("dial_timeout = \"{dial}ms\"\n");
+        text += &self.load.scenario_tables(self.clients(), self.writes(test));
+        let connect_timeout_ms =
+            (2 * round_trip(&self.machine.hardware, P100)).as_millis().clamp(200, 60_000);
+        text += &format!("dial_timeout = \"{connect_timeout_ms}ms\"\n");
         text += &self.system.config_lines();
         if !fault.is_empty() {
             text += "\n[[fault]]\n";

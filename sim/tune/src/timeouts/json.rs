@@ -6,9 +6,9 @@ use host::unit::{show, show_span};
 use kernel::study::statistics::Summary;
 use serde::Serialize;
 
+use super::disruption::Disruption;
 use super::outcome::TuneResult;
-use super::trial::Price;
-use super::trouble::Trouble;
+use super::trial::Evaluation;
 
 #[derive(Serialize)]
 struct TuneJson<'a> {
@@ -16,19 +16,19 @@ struct TuneJson<'a> {
     seeds: String,
     provisional: bool,
     rate: u64,
-    recommended: Option<PriceJson<'a>>,
-    today: PriceJson<'a>,
-    advised: Option<PriceJson<'a>>,
+    recommended: Option<EvaluationJson<'a>>,
+    today: EvaluationJson<'a>,
+    advised: Option<EvaluationJson<'a>>,
     advice: &'a str,
     unseen_per_month: f64,
-    troubles: Vec<TroubleJson>,
-    cells: Vec<PriceJson<'a>>,
-    moves: Vec<MoveJson<'a>>,
+    troubles: Vec<DisruptionJson>,
+    cells: Vec<EvaluationJson<'a>>,
+    moves: Vec<SensitivityJson<'a>>,
     differs: Vec<&'a str>,
 }
 
 #[derive(Serialize)]
-struct PriceJson<'a> {
+struct EvaluationJson<'a> {
     settings: String,
     heartbeat: String,
     election_timeout: String,
@@ -53,65 +53,74 @@ struct SummaryJson {
 }
 
 #[derive(Serialize)]
-struct TroubleJson {
+struct DisruptionJson {
     trouble: String,
     per_month: f64,
     why: &'static str,
 }
 
 #[derive(Serialize)]
-struct MoveJson<'a> {
+struct SensitivityJson<'a> {
     change: &'a str,
-    recommended: Option<PriceJson<'a>>,
+    recommended: Option<EvaluationJson<'a>>,
 }
 
 impl TuneResult {
     /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
-        let answer = &self.answer;
+        let round = &self.round;
         let system = self.case.system;
-        let of = |price| self.price_json(price);
-        let trouble =
-            |t: &Trouble| TroubleJson { trouble: t.to_string(), per_month: t.monthly, why: t.why };
-        let moves = answer
-            .moves
+        let to_json = |evaluation| self.evaluation_json(evaluation);
+        let trouble = |t: &Disruption| DisruptionJson {
+            trouble: t.to_string(),
+            per_month: t.per_month,
+            why: t.why,
+        };
+        let moves = round.sensitivity.iter().map(|(change, evaluation)| SensitivityJson {
+            change,
+            recommended: evaluation.as_ref().map(to_json),
+        });
+        let differs = system
+            .differences
             .iter()
-            .map(|(change, price)| MoveJson { change, recommended: price.as_ref().map(of) });
-        let differs = system.differs.iter().chain(&system.no_leader).chain(&system.writes);
+            .chain(&system.no_leader_caveat)
+            .chain(&system.write_latency_caveat);
         kernel::json::line(&TuneJson {
-            system: system.word,
-            seeds: format!("{:?}", answer.seeds),
+            system: system.name,
+            seeds: format!("{:?}", round.seeds),
             provisional: self.is_provisional(),
             rate: self.case.clients().rate,
-            recommended: answer.best().map(of),
-            today: of(answer.price(answer.today)),
-            advised: answer.advice.timing.map(|timing| of(answer.price(timing))),
-            advice: &answer.advice.text,
-            unseen_per_month: self.unseen_monthly(),
-            troubles: self.case.troubles().iter().map(trouble).collect(),
-            cells: answer.prices.iter().map(of).collect(),
+            recommended: round.best().map(to_json),
+            today: to_json(round.evaluation(round.current)),
+            advised: round.advice.timing.map(|timing| to_json(round.evaluation(timing))),
+            advice: &round.advice.text,
+            unseen_per_month: self.undetected_per_month(),
+            troubles: self.case.disruptions().iter().map(trouble).collect(),
+            cells: round.evaluations.iter().map(to_json).collect(),
             moves: moves.collect(),
             differs: differs.copied().collect(),
         })
     }
 
-    fn price_json<'a>(&self, price: &'a Price) -> PriceJson<'a> {
+    fn evaluation_json<'a>(&self, evaluation: &'a Evaluation) -> EvaluationJson<'a> {
         let summary =
             |s: &Summary| SummaryJson { mean: s.mean, ci: s.ci, max: s.max, seeds: s.seeds };
-        let tests = self.case.tests().into_iter().zip(&price.met);
-        let lost = tests.filter(|(_, met)| !met.lost.is_empty());
-        PriceJson {
-            settings: (self.case.system.settings)(price.timing),
-            heartbeat: show(price.timing.heartbeat),
-            election_timeout: show_span(price.timing.election),
-            holds: price.holds(),
-            keeps_up: price.keeps_up,
-            no_leader_ms: price.no_leader.as_ref().map(summary),
-            needless_per_month: summary(&price.needless),
-            needless_calm_per_month: price.needless_calm,
-            write_p99_ms: price.write_p99.as_ref().map(summary),
-            lost: lost.map(|(test, met)| (test.name(), met.lost.as_slice())).collect(),
-            again: self.witness(price).map(|(_, again)| again),
+        let tests = self.case.tests().into_iter().zip(&evaluation.results);
+        let lost = tests.filter(|(_, result)| !result.unstable_seeds.is_empty());
+        EvaluationJson {
+            settings: (self.case.system.format_settings)(evaluation.timing),
+            heartbeat: show(evaluation.timing.heartbeat),
+            election_timeout: show_span(evaluation.timing.election),
+            holds: evaluation.is_stable(),
+            keeps_up: evaluation.keeps_up,
+            no_leader_ms: evaluation.no_leader.as_ref().map(summary),
+            needless_per_month: summary(&evaluation.needless),
+            needless_calm_per_month: evaluation.needless_without_faults,
+            write_p99_ms: evaluation.write_p99.as_ref().map(summary),
+            lost: lost
+                .map(|(test, result)| (test.name(), result.unstable_seeds.as_slice()))
+                .collect(),
+            again: self.counterexample(evaluation).map(|(_, again)| again),
         }
     }
 }

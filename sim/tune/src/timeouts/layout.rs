@@ -3,7 +3,7 @@
 //! election.
 
 use kernel::study::column::figure;
-use report::chart::plane::{Plane, Spot};
+use report::chart::scatter::{PlotPoint, ScatterPlot};
 use report::glossary::head;
 use report::html::Tone;
 use report::layout::{Layout, Part};
@@ -11,14 +11,14 @@ use report::study::interval;
 use report::table::row;
 
 use super::case::Test;
-use super::outcome::{SEEDS_SURE, TuneResult};
-use super::search::{Answer, waited_ms};
-use super::trial::{Met, Price};
+use super::outcome::{MIN_RELIABLE_SEEDS, TuneResult};
+use super::search::{RoundResult, recovery_ms};
+use super::trial::{Evaluation, TestResult};
 use crate::machine::Load;
 
 /// The minimum number of fault-free runs for a confidence interval. Fewer do not sample enough of
 /// the tail.
-const CALM_RUNS_SURE: usize = 8;
+const MIN_RUNS_FOR_INTERVAL: usize = 8;
 const NO_LEADER: &str = "time without a leader after a crash, s";
 const NEEDLESS: &str = "needless elections per month";
 
@@ -31,85 +31,89 @@ impl TuneResult {
     /// Lays out the result for the terminal or an HTML report. `arguments` are the command-line
     /// arguments that reproduce it.
     pub fn layout(&self, arguments: &str) -> Layout {
-        let TuneResult { case, answer, .. } = self;
-        let mut page = Layout::new(&format!("tune for {}", case.system.word));
-        page.verdict = self.is_provisional().then(|| (Tone::Warn, "provisional".to_string()));
+        let TuneResult { case, round, .. } = self;
+        let mut layout = Layout::new(&format!("tune for {}", case.system.name));
+        layout.verdict = self.is_provisional().then(|| (Tone::Warn, "provisional".to_string()));
         let load = Load { rate: case.clients().rate, ..case.load };
-        page.lead(&format!("{}, --seeds {:?}", load.about(), answer.seeds));
-        page.lead(&self.machine.about(&case.machine.hardware));
-        self.machine.guessed().inspect(|guessed| page.lead(guessed));
-        page.section(const { head("recommended") }, self.recommended());
-        page.section(const { head("trade-offs") }, self.prices());
-        page.section(const { head("disruptions") }, self.troubles());
+        layout.intro(&format!("{}, --seeds {:?}", load.describe(), round.seeds));
+        layout.intro(&self.machine.describe(&case.machine.hardware));
+        self.machine.estimate_note().inspect(|note| layout.intro(note));
+        layout.section(const { head("recommended") }, self.recommended());
+        layout.section(const { head("trade-offs") }, self.trade_offs());
+        layout.section(const { head("disruptions") }, self.disruptions());
         let marks =
             "> recommended, t current, o stable, x unstable, * unstable but on the Pareto front"
                 .to_string();
-        page.section(
+        layout.section(
             const { head("Pareto front") },
-            [Part::Plane(self.plane()), Part::Legend(marks)],
+            [Part::Scatter(self.plane()), Part::Legend(marks)],
         );
-        let moves = answer.moves.iter().map(|(change, price)| (change.clone(), price.as_ref()));
-        let mut moves = self.rows(moves);
+        let variants = round
+            .sensitivity
+            .iter()
+            .map(|(change, evaluation)| (change.clone(), evaluation.as_ref()));
+        let mut variants = self.rows(variants);
         // Drop the write latency column: a single fault-free run samples too little of the tail to
         // compare two variants.
-        if case.system.writes.is_none() {
-            moves.iter_mut().for_each(|row| drop(row.pop()));
+        if case.system.write_latency_caveat.is_none() {
+            variants.iter_mut().for_each(|row| drop(row.pop()));
         }
-        let moves = answer.best().map(|_| Part::Table(moves, 1));
-        page.section(const { head("what would change it") }, moves);
-        page.section(const { head("advice") }, self.advice());
-        page.section(
+        let variants = round.best().map(|_| Part::Table(variants, 1));
+        layout.section(const { head("what would change it") }, variants);
+        layout.section(const { head("advice") }, self.advice());
+        layout.section(
             const { head("model differences") },
-            case.system.differs.iter().map(|said| Part::Text((*said).to_string())),
+            case.system.differences.iter().map(|text| Part::Text((*text).to_string())),
         );
-        let all = answer.prices.iter().map(|price| (self.marks(price), Some(price)));
+        let all =
+            round.evaluations.iter().map(|evaluation| (self.marks(evaluation), Some(evaluation)));
         let marks = "> recommended, t current, * on the Pareto front, x unstable. To reproduce this \
              report:";
         let cells = [
             Part::Table(self.rows(all), 1),
             Part::Text(marks.to_string()),
-            Part::Typed(format!("{} {arguments}", self.program)),
+            Part::Code(format!("{} {arguments}", self.program)),
         ];
-        page.section(const { head("cells") }, cells.map(Part::on_pages));
-        page
+        layout.section(const { head("cells") }, cells.map(Part::html_only));
+        layout
     }
 
     fn recommended(&self) -> Vec<Part> {
         let system = self.case.system;
-        let today = self.answer.price(self.answer.today);
-        let Some(best) = self.answer.best() else {
-            let longest = self.answer.prices.last().unwrap_or(today);
+        let current = self.round.evaluation(self.round.current);
+        let Some(best) = self.round.best() else {
+            let longest = self.round.evaluations.last().unwrap_or(current);
             let mut parts =
                 vec![Part::Text("None of the timeouts that were tried is stable.".to_string())];
-            parts.extend(self.why_not("The longest timeout", longest));
+            parts.extend(self.explain_instability("The longest timeout", longest));
             return parts;
         };
-        let mut parts = vec![Part::Typed((system.settings)(best.timing))];
-        let by = if system.no_leader.is_none() {
+        let mut parts = vec![Part::Code((system.format_settings)(best.timing))];
+        let criterion = if system.no_leader_caveat.is_none() {
             "fastest recovery from a crash"
         } else {
             "shortest timeout"
         };
         parts.push(Part::Text(format!(
-            "This setting has the {by} among those that had no election in any seed under the \
+            "This setting has the {criterion} among those that had no election in any seed under the \
              disruptions below. There is no safety margin beyond those disruptions; add worse \
              ones with --survive."
         )));
-        if best.timing == today.timing {
+        if best.timing == current.timing {
             parts.push(Part::Text("This is your current setting, so keep it.".to_string()));
-        } else if today.holds() {
+        } else if current.is_stable() {
             parts.push(Part::Text(
                 "Your current setting is also stable. Change it only if recovery from a crash is \
                  too slow."
                     .into(),
             ));
         }
-        parts.extend(self.why_not("Your current setting", today));
-        self.doubts(best).into_iter().map(Part::Text).chain(parts).collect()
+        parts.extend(self.explain_instability("Your current setting", current));
+        self.warnings(best).into_iter().map(Part::Text).chain(parts).collect()
     }
 
     /// Returns the warnings that are printed before the recommendation.
-    fn doubts(&self, best: &Price) -> Vec<String> {
+    fn warnings(&self, best: &Evaluation) -> Vec<String> {
         let rate = self.case.clients().rate;
         let mut all = Vec::new();
         if !best.keeps_up {
@@ -124,7 +128,7 @@ impl TuneResult {
         }
         if self.is_provisional() {
             all.push(format!(
-                "Do not use this result yet: with fewer than {SEEDS_SURE} seeds, timeouts that \
+                "Do not use this result yet: with fewer than {MIN_RELIABLE_SEEDS} seeds, timeouts that \
                  are too short often appear stable. Run the command again to add seeds, or use \
                  --time 1h to run them all."
             ));
@@ -132,160 +136,180 @@ impl TuneResult {
         all
     }
 
-    fn why_not(&self, who: &str, price: &Price) -> Vec<Part> {
-        let told = |(what, again)| {
-            vec![Part::Text(format!("{who} leads to an election {what}:")), Part::Typed(again)]
+    fn explain_instability(&self, subject: &str, evaluation: &Evaluation) -> Vec<Part> {
+        let note = |(cause, command)| {
+            vec![
+                Part::Text(format!("{subject} leads to an election {cause}:")),
+                Part::Code(command),
+            ]
         };
-        self.witness(price).map_or(Vec::new(), told)
+        self.counterexample(evaluation).map_or(Vec::new(), note)
     }
 
     /// Builds a table of settings and their metrics. Metrics that are not estimated for this system
     /// have no column.
-    fn rows<'p>(&self, all: impl Iterator<Item = (String, Option<&'p Price>)>) -> Vec<Vec<String>> {
+    fn rows<'p>(
+        &self,
+        all: impl Iterator<Item = (String, Option<&'p Evaluation>)>,
+    ) -> Vec<Vec<String>> {
         let system = self.case.system;
-        let line = |name: String, knobs: Vec<String>, figures: [String; 3]| {
-            let shown = [system.no_leader.is_none(), true, system.writes.is_none()];
-            let figures = figures.into_iter().zip(shown).filter(|(_, shown)| *shown);
-            [name].into_iter().chain(knobs).chain(figures.map(|(text, _)| text)).collect()
+        let line = |name: String, knobs: Vec<String>, metrics: [String; 3]| {
+            let shown =
+                [system.no_leader_caveat.is_none(), true, system.write_latency_caveat.is_none()];
+            let metrics = metrics.into_iter().zip(shown).filter(|(_, shown)| *shown);
+            [name].into_iter().chain(knobs).chain(metrics.map(|(text, _)| text)).collect()
         };
-        let names = (system.knobs)(system.usual).into_iter().map(|(name, _)| name.to_string());
-        let head = line(
+        let names = (system.knobs)(system.defaults).into_iter().map(|(name, _)| name.to_string());
+        let header = line(
             String::new(),
             names.collect(),
             ["no leader s", "needless elections/month", "write p99 ms"].map(String::from),
         );
-        let one = |(name, price): (String, Option<&Price>)| {
-            let Some(price) = price else {
+        let to_row = |(name, evaluation): (String, Option<&Evaluation>)| {
+            let Some(evaluation) = evaluation else {
                 let none =
-                    (system.knobs)(system.usual).iter().map(|_| "none".to_string()).collect();
+                    (system.knobs)(system.defaults).iter().map(|_| "none".to_string()).collect();
                 return line(name, none, ["-"; 3].map(String::from));
             };
-            let writes = match &price.write_p99 {
-                _ if !price.keeps_up => "falls behind".to_string(),
-                Some(few) if few.seeds < CALM_RUNS_SURE => roughly(few.mean),
+            let writes = match &evaluation.write_p99 {
+                _ if !evaluation.keeps_up => "falls behind".to_string(),
+                Some(few) if few.seeds < MIN_RUNS_FOR_INTERVAL => roughly(few.mean),
                 many => interval(many.as_ref(), 1.0),
             };
-            let needless = if price.needless_calm > 0.0 {
-                roughly(price.monthly()[0])
+            let needless = if evaluation.needless_without_faults > 0.0 {
+                roughly(evaluation.needless_per_month()[0])
             } else {
-                interval(Some(&price.needless), 1.0)
+                interval(Some(&evaluation.needless), 1.0)
             };
-            let figures = [interval(price.no_leader.as_ref(), 1e3), needless, writes];
+            let metrics = [interval(evaluation.no_leader.as_ref(), 1e3), needless, writes];
             line(
                 name,
-                (system.knobs)(price.timing).into_iter().map(|(_, value)| value).collect(),
-                figures,
+                (system.knobs)(evaluation.timing).into_iter().map(|(_, value)| value).collect(),
+                metrics,
             )
         };
-        [head].into_iter().chain(all.map(one)).collect()
+        [header].into_iter().chain(all.map(to_row)).collect()
     }
 
     /// Returns the recommended, current and advised settings with their labels, omitting any that
     /// do not exist.
-    fn named(&self) -> Vec<(&'static str, &Price)> {
-        let Answer { today, advice, .. } = &self.answer;
-        let now = if self.today_is_default { "current (default)" } else { "current" };
+    fn labelled_settings(&self) -> Vec<(&'static str, &Evaluation)> {
+        let RoundResult { current, advice, .. } = &self.round;
+        let current_label = if self.current_is_default { "current (default)" } else { "current" };
         let all = [
-            ("recommended", self.answer.best().map(|best| best.timing)),
-            (now, Some(*today)),
+            ("recommended", self.round.best().map(|best| best.timing)),
+            (current_label, Some(*current)),
             ("advised", advice.timing),
         ];
         all.into_iter()
-            .filter_map(|(name, timing)| Some((name, self.answer.price(timing?))))
+            .filter_map(|(name, timing)| Some((name, self.round.evaluation(timing?))))
             .collect()
     }
 
-    fn prices(&self) -> Vec<Part> {
-        let named = self.named().into_iter().map(|(name, price)| (name.to_string(), Some(price)));
+    fn trade_offs(&self) -> Vec<Part> {
+        let named = self
+            .labelled_settings()
+            .into_iter()
+            .map(|(name, evaluation)| (name.to_string(), Some(evaluation)));
         let system = self.case.system;
-        let crash =
-            system.no_leader.map_or(" Time without a leader is measured after a crash.", |_| "");
-        let writes = system.writes.map_or(
+        let crash = system
+            .no_leader_caveat
+            .map_or(" Time without a leader is measured after a crash.", |_| "");
+        let writes = system.write_latency_caveat.map_or(
             " Write latency is measured without faults, by clients one round trip away.",
             |_| "",
         );
-        let told = format!(
+        let note = format!(
             "Values are means with 95% confidence intervals.{crash} Needless elections are \
              estimated from the disruptions below; where none was observed, there may still be \
              up to {} per month. A ~ marks a rough estimate from a few runs without \
              faults.{writes}",
-            figure(self.unseen_monthly())
+            figure(self.undetected_per_month())
         );
-        let withheld = [system.no_leader, system.writes].into_iter().flatten();
-        [Part::Table(self.rows(named), 1), Part::Text(told)]
+        let caveats = [system.no_leader_caveat, system.write_latency_caveat].into_iter().flatten();
+        [Part::Table(self.rows(named), 1), Part::Text(note)]
             .into_iter()
-            .chain(withheld.map(|why| Part::Text(why.to_string())))
+            .chain(caveats.map(|why| Part::Text(why.to_string())))
             .collect()
     }
 
-    fn troubles(&self) -> Vec<Part> {
-        let named = self.named();
+    fn disruptions(&self) -> Vec<Part> {
+        let named = self.labelled_settings();
         let mut rows = vec![row(["", "reason", "per month"])];
         rows[0].extend(named.iter().map(|(name, _)| (*name).to_string()));
-        for (at, test) in self.case.tests().iter().enumerate() {
+        for (index, test) in self.case.tests().iter().enumerate() {
             let mut line = match test {
-                Test::Calm => row(["none", "the hosts' own tail latencies", "-"]),
+                Test::NoFaults => row(["none", "the hosts' own tail latencies", "-"]),
                 Test::Crash => continue,
-                Test::Trouble(_, one) => row([&one.to_string(), one.why, &figure(one.monthly)]),
+                Test::Disruption(_, disruption) => {
+                    row([&disruption.to_string(), disruption.why, &figure(disruption.per_month)])
+                }
             };
-            let did = |Met { lost, seeds, no_ack }: &Met| {
-                let silent = no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3));
-                format!("{}/{seeds} ({silent} s)", lost.len())
-            };
-            line.extend(named.iter().map(|(_, price)| did(&price.met[at])));
+            let format_result =
+                |TestResult { unstable_seeds: lost, seeds, no_ack }: &TestResult| {
+                    let no_ack_secs =
+                        no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3));
+                    format!("{}/{seeds} ({no_ack_secs} s)", lost.len())
+                };
+            line.extend(
+                named.iter().map(|(_, evaluation)| format_result(&evaluation.results[index])),
+            );
             rows.push(line);
         }
-        let told = "Each cell shows the seeds that had an election, and how long no write was \
+        let note = "Each cell shows the seeds that had an election, and how long no write was \
              acknowledged. Frequencies are assumed unless you give them, as in --survive \
              'disk_stall 1s 4/month'.";
-        vec![Part::Table(rows, 2), Part::Text(told.to_string())]
+        vec![Part::Table(rows, 2), Part::Text(note.to_string())]
     }
 
-    fn marks(&self, price: &Price) -> String {
+    fn marks(&self, evaluation: &Evaluation) -> String {
         let marks = [
-            (self.answer.best().is_some_and(|best| best.timing == price.timing), '>'),
-            (price.timing == self.answer.today, 't'),
-            (self.answer.is_on_front(price), '*'),
-            (!price.holds(), 'x'),
+            (self.round.best().is_some_and(|best| best.timing == evaluation.timing), '>'),
+            (evaluation.timing == self.round.current, 't'),
+            (self.round.is_on_front(evaluation), '*'),
+            (!evaluation.is_stable(), 'x'),
         ];
         marks.iter().filter(|mark| mark.0).map(|mark| mark.1).collect()
     }
 
-    fn plane(&self) -> Plane {
-        let spot = |price: &Price| Spot {
-            x: waited_ms(price).map(|ms| ms / 1e3),
-            y: price.monthly(),
-            marks: self.marks(price),
-            name: (self.case.system.settings)(price.timing),
+    fn plane(&self) -> ScatterPlot {
+        let spot = |evaluation: &Evaluation| PlotPoint {
+            x: recovery_ms(evaluation).map(|ms| ms / 1e3),
+            y: evaluation.needless_per_month(),
+            marks: self.marks(evaluation),
+            name: (self.case.system.format_settings)(evaluation.timing),
         };
-        let across = if self.case.system.no_leader.is_none() { NO_LEADER } else { "timeout, s" };
-        Plane {
-            names: [across, NEEDLESS].map(String::from),
-            spots: self.answer.prices.iter().map(spot).collect(),
+        let x_label =
+            if self.case.system.no_leader_caveat.is_none() { NO_LEADER } else { "timeout, s" };
+        ScatterPlot {
+            axis_labels: [x_label, NEEDLESS].map(String::from),
+            points: self.round.evaluations.iter().map(spot).collect(),
         }
     }
 
     fn advice(&self) -> Vec<Part> {
-        let mut parts = vec![Part::Text(self.answer.advice.text.clone())];
-        let Some(advised) = self.answer.advice.timing.map(|timing| self.answer.price(timing))
+        let mut parts = vec![Part::Text(self.round.advice.text.clone())];
+        let Some(advised) = self.round.advice.timing.map(|timing| self.round.evaluation(timing))
         else {
             return parts;
         };
-        let Some(best) = self.answer.best().filter(|_| advised.holds()) else {
-            parts.extend(self.why_not("That is too short here. It", advised));
+        let Some(best) = self.round.best().filter(|_| advised.is_stable()) else {
+            parts.extend(self.explain_instability("That is too short here. It", advised));
             return parts;
         };
         match best.no_leader.as_ref().zip(advised.no_leader.as_ref()) {
-            Some((ours, theirs)) if best.timing.election.min < advised.timing.election.min => {
-                let more = figure((theirs.mean - ours.mean) / 1e3);
+            Some((recommended_outage, advised_outage))
+                if best.timing.election.min < advised.timing.election.min =>
+            {
+                let more = figure((advised_outage.mean - recommended_outage.mean) / 1e3);
                 parts.push(Part::Text(format!(
                     "That setting is stable. Its margin adds {more} s without a leader after \
                      each crash, as in this run:"
                 )));
-                parts.push(Part::Typed(self.again(
+                parts.push(Part::Code(self.rerun_command(
                     &Test::Crash,
                     advised.timing,
-                    self.answer.seeds.start,
+                    self.round.seeds.start,
                 )));
             }
             _ => parts.push(Part::Text("That setting is stable.".to_string())),

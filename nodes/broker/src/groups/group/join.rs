@@ -8,14 +8,14 @@ use std::time::Duration;
 use host::Mono;
 use kafka_protocol::ResponseError as Kafka;
 
-use super::super::entry::{Entry, Seat};
-use super::{Effects, Group, Member, Phase, Ticket, Told, Who};
+use super::super::entry::{Entry, MemberMetadata};
+use super::{Effects, Group, GroupMemberIdentity, GroupResponse, Member, Phase, Ticket};
 use crate::coding::Label;
 
 /// The limits on a group's member count and on the total size of its members' protocol metadata. A
 /// generation must fit in one log entry.
 const MAX_MEMBERS: usize = 5_000;
-const MAX_SAID: usize = 16 << 20;
+const MAX_METADATA_BYTES: usize = 16 << 20;
 
 impl Group {
     /// Handles JoinGroup. A member without an id gets `new_id`. If `member_id_required` is set, the
@@ -24,127 +24,156 @@ impl Group {
         &mut self,
         now: Mono,
         ticket: Ticket,
-        (kind, seat): (&Label, Seat),
-        (new, asks_first): (Label, bool),
+        (protocol_type, metadata): (&Label, MemberMetadata),
+        (new_id, member_id_required): (Label, bool),
     ) -> Effects {
-        match self.joins(now, ticket, (kind, seat), (new, asks_first)) {
+        match self.try_join(now, ticket, (protocol_type, metadata), (new_id, member_id_required)) {
             Ok(effects) => effects,
-            Err(why) => Effects::one(ticket, Told::Refused(why)),
+            Err(why) => Effects::single_response(ticket, GroupResponse::Rejected(why)),
         }
     }
 
-    fn joins(
+    fn try_join(
         &mut self,
         now: Mono,
         ticket: Ticket,
-        (kind, mut seat): (&Label, Seat),
-        (new, asks_first): (Label, bool),
+        (protocol_type, mut metadata): (&Label, MemberMetadata),
+        (new_id, member_id_required): (Label, bool),
     ) -> Result<Effects, Kafka> {
-        if seat.id.is_empty()
-            && let Some(instance) = &seat.instance
-            && let Some(old) = self.named(instance).cloned()
+        if metadata.id.is_empty()
+            && let Some(instance_id) = &metadata.instance_id
+            && let Some(old_id) = self.static_member_id(instance_id).cloned()
         {
-            seat.id = old.clone();
-            if !self.suits(kind, &seat) {
+            metadata.id = old_id.clone();
+            if !self.is_compatible(protocol_type, &metadata) {
                 return Err(Kafka::InconsistentGroupProtocol);
             }
-            return Ok(self.come_back(now, ticket, &old, Seat { id: new, ..seat }));
+            return Ok(self.replace_static_member(
+                now,
+                ticket,
+                &old_id,
+                MemberMetadata { id: new_id, ..metadata },
+            ));
         }
-        if !self.suits(kind, &seat) {
+        if !self.is_compatible(protocol_type, &metadata) {
             return Err(Kafka::InconsistentGroupProtocol);
         }
-        let is_new = if seat.id.is_empty() {
-            if asks_first && seat.instance.is_none() {
-                let ends = now + Duration::from_millis(u64::from(seat.session_ms));
-                self.pending.insert(new.clone(), ends);
-                return Ok(Effects::one(ticket, Told::Named(new)));
+        let is_new = if metadata.id.is_empty() {
+            if member_id_required && metadata.instance_id.is_none() {
+                let expires_at =
+                    now + Duration::from_millis(u64::from(metadata.session_timeout_ms));
+                self.pending.insert(new_id.clone(), expires_at);
+                return Ok(Effects::single_response(
+                    ticket,
+                    GroupResponse::MemberIdRequired(new_id),
+                ));
             }
-            seat.id = new;
+            metadata.id = new_id;
             true
-        } else if self.pending.remove(&seat.id).is_some() {
+        } else if self.pending.remove(&metadata.id).is_some() {
             true
         } else {
-            let who = Who { id: seat.id.clone(), instance: seat.instance.clone() };
-            self.member(&who)?;
+            let identity = GroupMemberIdentity {
+                id: metadata.id.clone(),
+                instance_id: metadata.instance_id.clone(),
+            };
+            self.member(&identity)?;
             false
         };
-        let others = self.members.values().filter(|member| member.seat.id != seat.id);
-        let said: usize = others.map(|member| member.seat.said()).sum();
-        if (is_new && self.members.len() >= MAX_MEMBERS) || said + seat.said() > MAX_SAID {
+        let others = self.members.values().filter(|member| member.metadata.id != metadata.id);
+        let others_size: usize = others.map(|member| member.metadata.protocols_size()).sum();
+        if (is_new && self.members.len() >= MAX_MEMBERS)
+            || others_size + metadata.protocols_size() > MAX_METADATA_BYTES
+        {
             return Err(Kafka::GroupMaxSizeReached);
         }
         if self.members.is_empty() {
-            self.kind = kind.clone();
+            self.protocol_type = protocol_type.clone();
         }
-        Ok(self.takes(now, ticket, seat, is_new))
+        Ok(self.add_or_update_member(now, ticket, metadata, is_new))
     }
 
     /// Adds a new member or updates an existing one.
-    fn takes(&mut self, now: Mono, ticket: Ticket, seat: Seat, is_new: bool) -> Effects {
+    fn add_or_update_member(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        metadata: MemberMetadata,
+        is_new: bool,
+    ) -> Effects {
         let mut effects = Effects::default();
-        let id = seat.id.clone();
-        let same = self.members.get(&id).is_some_and(|m| m.seat.protocols == seat.protocols);
+        let id = metadata.id.clone();
+        let same_protocols =
+            self.members.get(&id).is_some_and(|m| m.metadata.protocols == metadata.protocols);
         // The member may have missed the previous response. A leader that rejoins a stable group is
         // requesting a new assignment.
-        let missed = match self.phase {
-            Phase::Assigning { .. } | Phase::Storing { .. } => same,
-            Phase::Stable { .. } => same && id != self.leader,
+        let resend_response = match self.phase {
+            Phase::Assigning { .. } | Phase::LoggingAssignments { .. } => same_protocols,
+            Phase::Stable { .. } => same_protocols && id != self.leader,
             _ => false,
         };
         let member =
-            self.members.entry(id.clone()).or_insert_with(|| Member::new(seat.clone(), now));
-        member.is_heard(now);
-        if missed {
-            effects.tell(Some(ticket), self.place(&id));
+            self.members.entry(id.clone()).or_insert_with(|| Member::new(metadata.clone(), now));
+        member.renew_session(now);
+        if resend_response {
+            effects.respond(Some(ticket), self.join_response(&id));
             return effects;
         }
-        let assignment = std::mem::take(&mut member.seat.assignment);
-        member.seat = Seat { assignment, ..seat };
-        let before = member.joins.replace(ticket);
-        effects.tell(before, Told::Refused(Kafka::RebalanceInProgress));
-        if let Phase::Joining { until, rests: Some(rests) } = &mut self.phase
+        let assignment = std::mem::take(&mut member.metadata.assignment);
+        member.metadata = MemberMetadata { assignment, ..metadata };
+        let superseded = member.join_waiter.replace(ticket);
+        effects.respond(superseded, GroupResponse::Rejected(Kafka::RebalanceInProgress));
+        if let Phase::Joining { deadline, initial_delay_end: Some(initial_delay_end) } =
+            &mut self.phase
             && is_new
         {
-            *rests = (now + self.rest).min(*until);
+            *initial_delay_end = (now + self.initial_delay).min(*deadline);
         }
-        self.prepare(now, &mut effects);
-        self.gather(now, &mut effects);
+        self.prepare_rebalance(now, &mut effects);
+        self.try_complete_join(now, &mut effects);
         effects
     }
 
     /// Replaces a static member that rejoined under a new id. If nothing else changed, it keeps its
     /// assignment and there is no rebalance.
-    fn come_back(&mut self, now: Mono, ticket: Ticket, old: &Label, seat: Seat) -> Effects {
+    fn replace_static_member(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        old_id: &Label,
+        metadata: MemberMetadata,
+    ) -> Effects {
         let mut effects = Effects::default();
-        let Some(before) = self.members.remove(old) else { return effects };
-        for waits in [before.joins, before.named, before.syncs] {
-            effects.tell(waits, Told::Refused(Kafka::FencedInstanceId));
+        let Some(previous) = self.members.remove(old_id) else { return effects };
+        for waiter in [previous.join_waiter, previous.log_waiter, previous.sync_waiter] {
+            effects.respond(waiter, GroupResponse::Rejected(Kafka::FencedInstanceId));
         }
-        let id = seat.id.clone();
-        let led = self.leader == *old;
-        let assignment = before.seat.assignment;
-        let mut member = Member::new(Seat { assignment, ..seat }, now);
-        member.synced = before.synced;
+        let id = metadata.id.clone();
+        let was_leader = self.leader == *old_id;
+        let assignment = previous.metadata.assignment;
+        let mut member = Member::new(MemberMetadata { assignment, ..metadata }, now);
+        member.synced = previous.synced;
         self.members.insert(id.clone(), member);
-        if led {
+        if was_leader {
             self.leader = id.clone();
         }
-        if matches!(self.phase, Phase::Stable { .. }) && self.elected() == self.protocol {
-            let seat = self.members[&id].seat.clone();
+        if matches!(self.phase, Phase::Stable { .. }) && self.select_protocol() == self.protocol {
+            let metadata = self.members[&id].metadata.clone();
             let group = self.name.clone();
             let generation = self.generation;
-            effects.log = Some(Entry::Reseat { group, generation, from: old.clone(), seat });
+            effects.log =
+                Some(Entry::Reseat { group, generation, from: old_id.clone(), seat: metadata });
             // The member receives its new id once the entry is in the log.
             if let Some(member) = self.members.get_mut(&id) {
-                member.named = Some(ticket);
+                member.log_waiter = Some(ticket);
             }
             return effects;
         }
         if let Some(member) = self.members.get_mut(&id) {
-            member.joins = Some(ticket);
+            member.join_waiter = Some(ticket);
         }
-        self.prepare(now, &mut effects);
-        self.gather(now, &mut effects);
+        self.prepare_rebalance(now, &mut effects);
+        self.try_complete_join(now, &mut effects);
         effects
     }
 }

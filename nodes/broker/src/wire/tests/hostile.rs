@@ -8,31 +8,35 @@ use kafka_protocol::messages::*;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::super::reader::MOST_ELEMENTS;
+use super::super::reader::MAX_ELEMENTS;
 use super::*;
-use crate::batch::{self, Codec, Record, Trust};
+use crate::batch::{self, Codec, Origin, Record};
 
 /// Parses a frame as the broker does, including the batches of a Produce request.
-fn verdict(frame: Bytes, limits: &Limits) -> Result<&'static str, String> {
-    let asked = match request(frame, limits) {
-        Ok(asked) => asked,
+fn parse(frame: Bytes, limits: &Limits) -> Result<&'static str, String> {
+    let parsed = match request(frame, limits) {
+        Ok(parsed) => parsed,
         Err(Malformed::Frame(why)) => return Err(why.into()),
-        Err(Malformed::Unserved(asked)) => return Err(format!("version {}", asked.version)),
+        Err(Malformed::UnsupportedVersion(parsed)) => {
+            return Err(format!("version {}", parsed.version));
+        }
     };
-    let RequestKind::Produce(asked) = asked.body else {
+    let RequestKind::Produce(parsed) = parsed.body else {
         return Ok("a request");
     };
-    for data in asked.topic_data.into_iter().flat_map(|topic| topic.partition_data) {
+    for data in parsed.topic_data.into_iter().flat_map(|topic| topic.partition_data) {
         let records = data.records.unwrap_or_default();
-        batch::batches(records, Trust::Producer, limits).map_err(|why| why.to_string())?;
+        batch::batches(records, Origin::Producer, limits).map_err(|why| why.to_string())?;
     }
     Ok("batches")
 }
 
 /// Builds a version 7 Produce request with one batch.
-fn producing(batch: Bytes) -> Bytes {
+fn produce_frame(batch: Bytes) -> Bytes {
     let topics = vec![ProducedTopic { name: "t".into(), partitions: vec![(0, batch)] }];
-    ask(7, 1, "c", &Produced { acks: 1, timeout_ms: 1, topics }).unwrap().to_bytes()
+    encode_request(7, 1, "c", &ZeroCopyProduce { acks: 1, timeout_ms: 1, topics })
+        .unwrap()
+        .to_bytes()
 }
 
 /// Builds a batch around an arbitrary `payload`, with `codec` and `count` in its header and a valid
@@ -46,7 +50,7 @@ fn batch_of(codec: i16, count: i32, payload: &[u8]) -> Bytes {
     out[43..57].fill(0xff);
     out[57..61].copy_from_slice(&count.to_be_bytes());
     out.extend_from_slice(payload);
-    batch::summed(out)
+    batch::with_checksum(out)
 }
 
 /// Builds a decompression bomb: one record of zeroes, far larger than the decompression limit.
@@ -57,7 +61,7 @@ fn bomb(codec: Codec) -> Bytes {
 
 #[test]
 fn twelve_malicious_frames_are_rejected_with_specific_errors() {
-    let limits = Limits { unpacked: 1 << 20, ..Limits::new(1 << 20, 1 << 20) };
+    let limits = Limits { decompressed: 1 << 20, ..Limits::new(1 << 20, 1 << 20) };
     let wide = [0xff, 0xff, 0xff, 0xff, 0x0f];
     let lz4 = bomb(Codec::Lz4);
     let zstd_window = b"\x28\xb5\x2f\xfd\x00\x90\x01\x00\x00";
@@ -69,10 +73,10 @@ fn twelve_malicious_frames_are_rejected_with_specific_errors() {
             raw(3, 1, &i32::MAX.to_be_bytes()),
             "array length exceeds the remaining bytes",
         ),
-        ("a gzip bomb", producing(bomb(Codec::Gzip)), "a batch is too large"),
+        ("a gzip bomb", produce_frame(bomb(Codec::Gzip)), "a batch is too large"),
         (
             "a zstd window of 256 MiB",
-            producing(batch_of(4, 1, zstd_window)),
+            produce_frame(batch_of(4, 1, zstd_window)),
             "a zstd frame's window is over 128 MiB",
         ),
         (
@@ -80,7 +84,7 @@ fn twelve_malicious_frames_are_rejected_with_specific_errors() {
             raw(3, 9, &[&[0][..], &[0x80; 12]].concat()),
             "a varint is too long",
         ),
-        ("half a frame", producing(one.clone()).slice(..40), "message is truncated"),
+        ("half a frame", produce_frame(one.clone()).slice(..40), "message is truncated"),
         (
             "2^32 - 1 tagged fields",
             raw(3, 9, &[&[0, 1, 0, 0, 0][..], &wide].concat()),
@@ -94,23 +98,23 @@ fn twelve_malicious_frames_are_rejected_with_specific_errors() {
         ),
         (
             "a wrong record count",
-            producing(batch_of(0, i32::MAX, &one[61..])),
+            produce_frame(batch_of(0, i32::MAX, &one[61..])),
             "a batch has fewer records than it says",
         ),
         (
             "a snappy block that declares 1 GiB",
-            producing(batch_of(2, 1, &snappy)),
+            produce_frame(batch_of(2, 1, &snappy)),
             "a batch is no snappy",
         ),
-        ("an lz4 bomb", producing(lz4), "a batch is too large"),
+        ("an lz4 bomb", produce_frame(lz4), "a batch is too large"),
         ("an unknown API key", raw(4711, 0, b""), "request has an unknown API key"),
     ];
     assert_eq!(frames.len(), 12);
     for (what, frame, why) in frames {
         assert!(frame.len() < 1 << 20, "{what} is {} bytes long", frame.len());
-        assert_eq!(verdict(frame, &limits), Err(why.to_string()), "{what}");
+        assert_eq!(parse(frame, &limits), Err(why.to_string()), "{what}");
     }
-    assert_eq!(verdict(producing(one), &limits), Ok("batches"));
+    assert_eq!(parse(produce_frame(one), &limits), Ok("batches"));
 }
 
 #[test]
@@ -121,8 +125,8 @@ fn elements_are_counted_over_all_lists_of_a_message() {
         let all = topic.repeat(topics as usize);
         raw(2, 1, &[&[0xff; 4][..], &topics.to_be_bytes(), &all].concat())
     };
-    assert_eq!(verdict(request(32), &LIMITS), Ok("a request"));
-    assert_eq!(verdict(request(40), &LIMITS), Err("a message has too many elements".into()));
+    assert_eq!(parse(request(32), &LIMITS), Ok("a request"));
+    assert_eq!(parse(request(40), &LIMITS), Err("a message has too many elements".into()));
     // Check the upper bound on the size of a decoded element.
     let sizes = [
         size_of::<fetch_request::FetchTopic>(),
@@ -137,26 +141,26 @@ fn elements_are_counted_over_all_lists_of_a_message() {
         size_of::<fetch_response::PartitionData>(),
     ];
     assert!(sizes.iter().all(|size| *size <= 256), "{sizes:?}");
-    assert_eq!(MOST_ELEMENTS * 256, 8 << 20);
+    assert_eq!(MAX_ELEMENTS * 256, 8 << 20);
 }
 
 #[test]
 fn tagged_fields_must_ascend_and_match_their_length() {
     let head = |tags: &[u8]| raw(3, 9, &[&[0, 0, 1, 0, 0][..], tags].concat());
-    assert_eq!(verdict(head(&[0]), &LIMITS), Ok("a request"));
-    assert_eq!(verdict(head(&[2, 5, 1, 9, 7, 0]), &LIMITS), Ok("a request"));
+    assert_eq!(parse(head(&[0]), &LIMITS), Ok("a request"));
+    assert_eq!(parse(head(&[2, 5, 1, 9, 7, 0]), &LIMITS), Ok("a request"));
     let twice = head(&[2, 5, 1, 9, 5, 0]);
-    assert_eq!(verdict(twice, &LIMITS), Err("tagged fields are not in ascending order".into()));
+    assert_eq!(parse(twice, &LIMITS), Err("tagged fields are not in ascending order".into()));
     // Tag 0 of Fetch is the cluster id. Here the string has length 2, but the field declares 4
     // bytes.
     let fetch = [&[0; 26][..], &[1, 1, 1, 1, 0, 4, 3, b'a', b'b', b'c']].concat();
     let wrong = raw(1, 12, &fetch);
-    let got = verdict(wrong, &LIMITS);
+    let got = parse(wrong, &LIMITS);
     assert_eq!(got, Err("tagged field does not match its declared length".into()));
 }
 
 /// Returns a valid frame for the first and last served version of every API.
-fn valid() -> Vec<Bytes> {
+fn valid_frames() -> Vec<Bytes> {
     let both = APIS.iter().flat_map(|api| [(api, api.served.0), (api, api.served.1)]);
     let frames = both.map(|(api, version)| {
         let head: &[u8] = if version >= api.request.flexible { &[0] } else { &[] };
@@ -168,40 +172,40 @@ fn valid() -> Vec<Bytes> {
 
 /// A mutation that overwrites, deletes or inserts a few bytes.
 #[derive(Clone, Debug)]
-enum Change {
+enum Mutation {
     Set(Index, u8),
-    Cut(Index, usize),
+    Delete(Index, usize),
     Insert(Index, Vec<u8>),
 }
 
-fn changes() -> impl Strategy<Value = Vec<Change>> {
+fn mutations() -> impl Strategy<Value = Vec<Mutation>> {
     let edge = prop::sample::select(vec![0u8, 1, 2, 0x7f, 0x80, 0xfe, 0xff]);
     let byte = prop_oneof![edge, any::<u8>()];
     let change = prop_oneof![
-        4 => (any::<Index>(), byte.clone()).prop_map(|(at, to)| Change::Set(at, to)),
-        1 => (any::<Index>(), 1usize..6).prop_map(|(at, n)| Change::Cut(at, n)),
+        4 => (any::<Index>(), byte.clone()).prop_map(|(at, to)| Mutation::Set(at, to)),
+        1 => (any::<Index>(), 1usize..6).prop_map(|(at, n)| Mutation::Delete(at, n)),
         1 => (any::<Index>(), prop::collection::vec(byte, 1..6))
-            .prop_map(|(at, bytes)| Change::Insert(at, bytes)),
+            .prop_map(|(at, bytes)| Mutation::Insert(at, bytes)),
     ];
     prop::collection::vec(change, 1..5)
 }
 
-fn changed(bytes: &[u8], changes: &[Change]) -> Vec<u8> {
+fn mutate(bytes: &[u8], changes: &[Mutation]) -> Vec<u8> {
     let mut out = bytes.to_vec();
     for change in changes {
         if out.is_empty() {
             break;
         }
         match change {
-            Change::Set(at, to) => {
+            Mutation::Set(at, to) => {
                 let at = at.index(out.len());
                 out[at] = *to;
             }
-            Change::Cut(at, n) => {
+            Mutation::Delete(at, n) => {
                 let at = at.index(out.len());
                 out.drain(at..(at + n).min(out.len()));
             }
-            Change::Insert(at, bytes) => {
+            Mutation::Insert(at, bytes) => {
                 let at = at.index(out.len());
                 out.splice(at..at, bytes.iter().copied());
             }
@@ -211,7 +215,7 @@ fn changed(bytes: &[u8], changes: &[Change]) -> Vec<u8> {
 }
 
 /// Splits `bytes` into slices at the given positions.
-fn pieces(bytes: &[u8], cuts: &[Index]) -> Chunks {
+fn split_into_chunks(bytes: &[u8], cuts: &[Index]) -> Chunks {
     let mut at: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
     at.extend([0, bytes.len()]);
     at.sort_unstable();
@@ -225,21 +229,21 @@ proptest! {
 
     #[test]
     fn parsing_is_independent_of_slice_boundaries(
-        which in any::<Index>(), changes in changes(),
+        which in any::<Index>(), changes in mutations(),
         cuts in prop::collection::vec(any::<Index>(), 0..5),
     ) {
-        let frames = valid();
+        let frames = valid_frames();
         let good = &frames[which.index(frames.len())];
-        for frame in [good.to_vec(), changed(good, &changes)] {
+        for frame in [good.to_vec(), mutate(good, &changes)] {
             let whole = request(Bytes::from(frame.clone()), &LIMITS);
-            let cut = request(pieces(&frame, &cuts), &LIMITS);
+            let cut = request(split_into_chunks(&frame, &cuts), &LIMITS);
             match (whole, cut) {
                 (Ok(a), Ok(b)) => {
                     prop_assert_eq!((a.api, a.version, a.correlation), (b.api, b.version, b.correlation));
                     prop_assert_eq!(encoded(&a.body, a.version), encoded(&b.body, b.version));
                 }
-                (Err(Malformed::Unserved(a)), Err(Malformed::Unserved(b))) => {
-                    prop_assert_eq!(refusal(&a), refusal(&b));
+                (Err(Malformed::UnsupportedVersion(a)), Err(Malformed::UnsupportedVersion(b))) => {
+                    prop_assert_eq!(unsupported_version_response(&a), unsupported_version_response(&b));
                 }
                 (a, b) => prop_assert_eq!(a.err(), b.err()),
             }
@@ -248,14 +252,14 @@ proptest! {
 
     #[test]
     fn mutated_fetch_response_decodes_as_in_kafka_protocol(
-        version in 4i16..=12, changes in changes(),
+        version in 4i16..=12, changes in mutations(),
         cuts in prop::collection::vec(any::<Index>(), 0..4),
     ) {
         let head: &[u8] = if version >= 12 { &[0; 5] } else { &[0; 4] };
         let good = [head, &samples::body(find(1).unwrap().response, version)].concat();
-        let frame = pieces(&changed(&good, &changes), &cuts);
-        let theirs = answer::<FetchRequest>(version, frame.clone());
-        match (answer::<Fetching>(version, frame), theirs) {
+        let frame = split_into_chunks(&mutate(&good, &changes), &cuts);
+        let theirs = decode_response::<FetchRequest>(version, frame.clone());
+        match (decode_response::<ZeroCopyFetch>(version, frame), theirs) {
             (Ok(ours), Ok(theirs)) => {
                 prop_assert_eq!(ours.error, theirs.error_code);
                 prop_assert_eq!(ours.topics.len(), theirs.responses.len());
@@ -279,13 +283,13 @@ proptest! {
     }
 
     #[test]
-    fn mutated_frame_is_rejected_or_decodes(which in any::<Index>(), changes in changes()) {
-        let frames = valid();
-        let frame = changed(&frames[which.index(frames.len())], &changes);
+    fn mutated_frame_is_rejected_or_decodes(which in any::<Index>(), changes in mutations()) {
+        let frames = valid_frames();
+        let frame = mutate(&frames[which.index(frames.len())], &changes);
         match request(frame, &LIMITS) {
             // A frame that passes validation must also decode.
             Err(Malformed::Frame(why)) => prop_assert_ne!(why, "failed to decode the request"),
-            Err(Malformed::Unserved(asked)) => drop(refusal(&asked)),
+            Err(Malformed::UnsupportedVersion(parsed)) => drop(unsupported_version_response(&parsed)),
             Ok(got) => drop(encoded(&got.body, got.version)),
         }
     }
@@ -299,20 +303,20 @@ proptest! {
         let head: &[u8] = if version >= api.request.flexible { &[0] } else { &[] };
         match request(raw(api.key as i16, version, &[head, &body].concat()), &LIMITS) {
             Err(Malformed::Frame(why)) => prop_assert_ne!(why, "failed to decode the request"),
-            Err(Malformed::Unserved(asked)) => drop(refusal(&asked)),
+            Err(Malformed::UnsupportedVersion(parsed)) => drop(unsupported_version_response(&parsed)),
             Ok(got) => drop(encoded(&got.body, got.version)),
         }
         let frame: Bytes = [&[0, 0, 0, 9][..], head, &body].concat().into();
-        let _ = answer::<MetadataRequest>(version.min(9), frame.clone());
-        let _ = answer::<FetchRequest>(version.clamp(4, 12), frame.clone());
-        let _ = answer::<ProduceRequest>(version.clamp(3, 9), frame);
+        let _ = decode_response::<MetadataRequest>(version.min(9), frame.clone());
+        let _ = decode_response::<FetchRequest>(version.clamp(4, 12), frame.clone());
+        let _ = decode_response::<ProduceRequest>(version.clamp(3, 9), frame);
     }
 
     #[test]
     fn mutated_batch_is_rejected_or_matches_its_header(
         codec in prop::sample::select(&Codec::ALL[..]),
         values in prop::collection::vec(prop::collection::vec(0u8..3, 0..60), 1..6),
-        changes in changes(),
+        changes in mutations(),
     ) {
         let records: Vec<Record> = values
             .iter()
@@ -320,16 +324,16 @@ proptest! {
             .collect();
         let good = batch::encode(&records, codec, None);
         // Recompute the checksum, or validation would stop there.
-        let bytes = changed(&good, &changes);
-        let bytes = if bytes.len() < 21 { bytes.into() } else { batch::summed(bytes) };
-        let small = Limits { batch: 2048, unpacked: 2048, at_once: 2048, request: 4096 };
-        if let Ok(found) = batch::batches(bytes.clone(), Trust::Producer, &small) {
+        let bytes = mutate(&good, &changes);
+        let bytes = if bytes.len() < 21 { bytes.into() } else { batch::with_checksum(bytes) };
+        let small = Limits { batch: 2048, decompressed: 2048, buffered: 2048, request: 4096 };
+        if let Ok(found) = batch::batches(bytes.clone(), Origin::Producer, &small) {
             let found = &found[0];
             let read = batch::decode(found, &small).unwrap();
             prop_assert!(read.iter().map(|r| r.offset).eq(found.first()..=found.last()));
             prop_assert_eq!(read.len(), found.header().count as usize);
         }
-        for found in batch::batches(bytes, Trust::Peer, &small).unwrap_or_default() {
+        for found in batch::batches(bytes, Origin::Peer, &small).unwrap_or_default() {
             if let Ok(read) = batch::decode(&found, &small) {
                 // Each record takes at least seven bytes.
                 prop_assert!(read.len() <= 2048 / 7);

@@ -11,9 +11,9 @@ struct Sample {
     version: i16,
     flexible: bool,
     /// Whether nullable fields have values.
-    whole: bool,
+    fill_nullable: bool,
     /// Whether to add unknown tagged fields. Produce gets none, because its decoder drops them.
-    strange: bool,
+    unknown_tags: bool,
     /// The last value written to a numeric field, so that nearby fields differ.
     number: u8,
 }
@@ -21,9 +21,10 @@ struct Sample {
 /// Returns the encoded body of a sample message.
 pub(super) fn body(schema: &Schema, version: i16) -> Vec<u8> {
     let flexible = version >= schema.flexible;
-    let whole = version % 2 == 0;
-    let strange = !std::ptr::eq(schema, &request::PRODUCE);
-    let mut sample = Sample { out: Vec::new(), version, flexible, whole, strange, number: 0 };
+    let fill_nullable = version % 2 == 0;
+    let unknown_tags = !std::ptr::eq(schema, &request::PRODUCE);
+    let mut sample =
+        Sample { out: Vec::new(), version, flexible, fill_nullable, unknown_tags, number: 0 };
     sample.group(schema.body);
     sample.out
 }
@@ -54,7 +55,7 @@ impl Sample {
                 self.out.resize(self.out.len() + n - 1, 0);
                 self.out.push(self.number);
             }
-            Kind::Text(true) | Kind::List(_, true) if !self.whole => {
+            Kind::Text(true) | Kind::List(_, true) if !self.fill_nullable => {
                 self.length(None, matches!(kind, Kind::List(..)));
             }
             Kind::Text(_) => {
@@ -67,11 +68,11 @@ impl Sample {
             }
             Kind::List(of, _) => {
                 self.length(Some(2), true);
-                let whole = std::mem::replace(&mut self.whole, true);
+                let fill_nullable = std::mem::replace(&mut self.fill_nullable, true);
                 self.kind(of);
-                self.whole = false;
+                self.fill_nullable = false;
                 self.kind(of);
-                self.whole = whole;
+                self.fill_nullable = fill_nullable;
             }
             Kind::Group(group) => self.group(group),
         }
@@ -83,8 +84,8 @@ impl Sample {
             return;
         }
         let known: Vec<_> = group.tagged.iter().filter(|t| t.2 <= self.version).collect();
-        self.varint(known.len() + usize::from(self.strange));
-        let whole = std::mem::replace(&mut self.whole, true);
+        self.varint(known.len() + usize::from(self.unknown_tags));
+        let fill_nullable = std::mem::replace(&mut self.fill_nullable, true);
         for tagged in known {
             let before = std::mem::take(&mut self.out);
             self.kind(&tagged.1);
@@ -93,8 +94,8 @@ impl Sample {
             self.varint(field.len());
             self.out.extend(field);
         }
-        self.whole = whole;
-        if self.strange {
+        self.fill_nullable = fill_nullable;
+        if self.unknown_tags {
             self.out.extend_from_slice(&[99, 5, b'l', b'a', b't', b'e', b'r']);
         }
     }

@@ -9,11 +9,11 @@ use seed::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{Evidence, MistakeKind};
 
-use super::explain::{Explanation, Narrator, hint, seconds};
+use super::explain::{Explainer, Explanation, hint, seconds};
 use super::level::Level;
 use super::prepare::Prepared;
 use super::record::ClientHistory;
-use crate::common::word::none;
+use crate::common::entry::reject_argument;
 
 /// The maximum number of search steps for one history, which take a few seconds.
 const BUDGET: u64 = 50_000_000;
@@ -51,9 +51,9 @@ impl HistoryCheck {
         recording.judge(&options).or_else(|why| {
             // The Kafka model checks its own anomalies instead of linearizability.
             options.consistency = None;
-            let usual =
+            let fallback =
                 recording.judge(&options).ok().filter(|_| self.level == Level::Linearizable);
-            usual.filter(|report| report.model == Model::Kafka).ok_or(why)
+            fallback.filter(|report| report.model == Model::Kafka).ok_or(why)
         })
     }
 
@@ -79,15 +79,15 @@ impl HistoryCheck {
                 return Conclusion::Holds;
             }
         };
-        let narrator = Narrator { history: &self.history, prepared: &prepared, host_name };
+        let explainer = Explainer { history: &self.history, prepared: &prepared, host_name };
         let mut evidence = self.counts(&report, &prepared);
-        let unread = report.counts.first_unread.and_then(|index| narrator.operation_at(index));
-        let blamed = report.violation.as_ref().map(|violation| narrator.blamed(violation));
-        let doubted = blamed
-            .filter(|op| self.history.may_have_met_unreported_write(&prepared.operations[*op]));
+        let unread = report.counts.first_unread.and_then(|index| explainer.operation_at(index));
+        let blamed = report.violation.as_ref().map(|violation| explainer.blamed(violation));
+        let uncertain = blamed
+            .filter(|op| self.history.may_reflect_unreported_write(&prepared.operations[*op]));
         let explanation = match (&report.violation, &self.unreadable) {
-            (Some(violation), _) if doubted.is_none() => {
-                Some(narrator.explain(self.level, &report, violation))
+            (Some(violation), _) if uncertain.is_none() => {
+                Some(explainer.explain(self.level, &report, violation))
             }
             (None, Some((host, key))) if self.level == Level::Durable && !is_overdue => {
                 let text = format!(
@@ -101,18 +101,18 @@ impl HistoryCheck {
         let conclusion = if let Some(Explanation { text, hosts, operations }) = explanation {
             evidence.operations = operations;
             Conclusion::Violated(Finding { hosts, text })
-        } else if let Some(read) = doubted {
+        } else if let Some(read) = uncertain {
             Conclusion::Undecided(format!(
                 "{} is a violation unless a failed or killed client run left a write unreported; print an \
                  \"invoke\" line before each request, or write each value only once",
-                narrator.phrase(read)
+                explainer.describe(read)
             ))
         } else if let Some(write) = unread {
-            evidence =
-                evidence.mistake(MistakeKind::NoReadBack, never_read(&narrator, &report, write));
+            evidence = evidence
+                .mistake(MistakeKind::NoReadBack, never_read_message(&explainer, &report, write));
             Conclusion::Holds
         } else {
-            undecided(&narrator, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
+            undecided_reason(&explainer, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
         };
         self.evidence = evidence;
         conclusion
@@ -145,7 +145,7 @@ impl HistoryCheck {
         } else if counts.writes_acknowledged == 0 {
             evidence.gap("no write was acknowledged, so there was nothing to check")
         } else if self.level != Level::Durable && !has_observed {
-            let level = self.level.word();
+            let level = self.level.name();
             evidence
                 .gap(format!("no client read a key that was written, so any history is {level}"))
         } else {
@@ -154,7 +154,7 @@ impl HistoryCheck {
     }
 }
 
-fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String {
+fn never_read_message(explainer: &Explainer<'_>, report: &Report, write: usize) -> String {
     let counts = &report.counts;
     let advice = match report.model {
         Model::Queue => "`drain` the queue, or `dequeue` until it gets null",
@@ -168,18 +168,18 @@ fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String 
          must {advice}",
         counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
         counts.writes_acknowledged,
-        narrator.phrase(write)
+        explainer.describe(write)
     )
 }
 
 /// Returns the reason why a history without a violation still cannot pass, if there is one.
-fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
-    let prepared = narrator.prepared;
+fn undecided_reason(explainer: &Explainer<'_>, report: &Report) -> Option<String> {
+    let prepared = explainer.prepared;
     if let Some(read) = prepared.unexcused {
         return Some(format!(
             "no client reported writing the value of {}{}, and failed or killed client runs do not account \
              for it (unreported values: {}); print an \"invoke\" line before each request, and flush stdout",
-            narrator.phrase(read),
+            explainer.describe(read),
             hint(&prepared.operations[read].output),
             prepared.excused
         ));
@@ -199,21 +199,26 @@ fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
 }
 
 /// Looks up the value of the setting `key` among the names that `judge` defines.
-fn named<T: Copy>(all: &[(&str, T)], key: &str, word: Option<&str>) -> Result<Option<T>, String> {
-    let Some(word) = word else { return Ok(None) };
-    let words: Vec<&str> = all.iter().map(|(word, _)| *word).collect();
-    let found = all.iter().find(|(known, _)| *known == word).map(|(_, value)| Some(*value));
-    found.ok_or_else(|| format!("unknown {key} `{word}`; choose one of {}", words.join(", ")))
+fn parse_setting<T: Copy>(
+    all: &[(&str, T)],
+    key: &str,
+    name: Option<&str>,
+) -> Result<Option<T>, String> {
+    let Some(name) = name else { return Ok(None) };
+    let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
+    let found = all.iter().find(|(known, _)| *known == name).map(|(_, value)| Some(*value));
+    found.ok_or_else(|| format!("unknown {key} `{name}`; choose one of {}", names.join(", ")))
 }
 
 impl Check for HistoryCheck {
     hears!(ClientEvent, HistoryEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.model = named(Model::ALL, "model", settings.model.as_deref())?;
+        self.model = parse_setting(Model::ALL, "model", settings.model.as_deref())?;
         self.is_default = settings.is_default;
         if let Level::Configured(consistency) = &mut self.level {
-            *consistency = named(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
+            *consistency =
+                parse_setting(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
             if *consistency == Some(Consistency::Durable) {
                 return Err(
                     "durability is checked by `acked_durable`; add it to `always`".to_string()
@@ -260,36 +265,39 @@ impl Check for HistoryCheck {
 /// One check for two kinds of clients. Clients of built-in nodes know the version of each value,
 /// and `versioned` checks them during the run. The history of all other clients is passed to
 /// `judge`.
-pub(crate) struct ByClient<V> {
+pub(crate) struct ByClientKind<V> {
     versioned: V,
-    judged: HistoryCheck,
+    unversioned: HistoryCheck,
 }
 
-impl<V: Check + Default + 'static> ByClient<V> {
+impl<V: Check + Default + 'static> ByClientKind<V> {
     /// Creates the check, which takes no argument.
     pub(crate) fn make(argument: Option<&str>, level: Level) -> Result<Box<dyn Check>, String> {
-        none(argument)?;
-        Ok(Box::new(ByClient { versioned: V::default(), judged: HistoryCheck::new(level) }))
+        reject_argument(argument)?;
+        Ok(Box::new(ByClientKind {
+            versioned: V::default(),
+            unversioned: HistoryCheck::new(level),
+        }))
     }
 }
 
-impl<V: Check> Check for ByClient<V> {
+impl<V: Check> Check for ByClientKind<V> {
     hears!(KernelEvent, ClientEvent, HistoryEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.judged.configure(settings)
+        self.unversioned.configure(settings)
     }
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if self.judged.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some() {
-            self.judged.observe(fact, view)
+        if self.unversioned.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some() {
+            self.unversioned.observe(fact, view)
         } else {
             self.versioned.observe(fact, view)
         }
     }
 
     fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        match (self.judged.conclude(view), self.versioned.conclude(view)) {
+        match (self.unversioned.conclude(view), self.versioned.conclude(view)) {
             (violated @ Conclusion::Violated(_), _) | (_, violated @ Conclusion::Violated(_)) => {
                 violated
             }
@@ -298,10 +306,10 @@ impl<V: Check> Check for ByClient<V> {
     }
 
     fn evidence(&self, view: &View<'_>) -> Evidence {
-        if self.judged.history.runs.is_empty() {
+        if self.unversioned.history.runs.is_empty() {
             return self.versioned.evidence(view);
         }
-        self.judged.evidence(view)
+        self.unversioned.evidence(view)
     }
 
     fn reads_back(&self) -> bool {

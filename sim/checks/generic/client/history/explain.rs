@@ -18,7 +18,7 @@ use super::record::{ClientHistory, Operation};
 const STALE_READ: &str = "stale read";
 
 /// Describes the operations of one history.
-pub(super) struct Narrator<'a> {
+pub(super) struct Explainer<'a> {
     pub history: &'a ClientHistory,
     pub prepared: &'a Prepared,
     pub host_name: &'a dyn Fn(usize) -> String,
@@ -37,9 +37,9 @@ pub(super) fn seconds(ns: Time) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
-impl Narrator<'_> {
+impl Explainer<'_> {
     /// Describes an operation with its completion time, as in `c1's write "k" = 1 at 2.301 s`.
-    pub(super) fn phrase(&self, index: usize) -> String {
+    pub(super) fn describe(&self, index: usize) -> String {
         let operation = &self.prepared.operations[index];
         let at = operation.completed.unwrap_or(operation.invoked);
         let text = operation.request.describe_result(operation.kind, &operation.output);
@@ -88,7 +88,7 @@ impl Narrator<'_> {
             names => format!(" ({})", names.join(", ")),
         };
         let kind =
-            format!("the {} history is not {}{anomalies}", report.model.word(), level.word());
+            format!("the {} history is not {}{anomalies}", report.model.word(), level.name());
         let name_operation = |line: &String| {
             let rename = |line: String, name: &&str| {
                 line.replace(&format!("{name} by "), &format!("{name} in operation "))
@@ -96,7 +96,7 @@ impl Narrator<'_> {
             violation.anomalies.iter().fold(line.trim().to_string(), rename)
         };
         let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
-        let text = format!("{}; {}: {}", headline(&kind), self.phrase(blamed), lines.join("; "));
+        let text = format!("{}; {}: {}", headline(&kind), self.describe(blamed), lines.join("; "));
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The lines from `judge` refer to operations by their `:index`.
         self.explanation(text, blamed, &around, !violation.anomalies.is_empty())
@@ -125,7 +125,7 @@ impl Narrator<'_> {
         let newer =
             writes().filter(|(_, op)| may_have_written(op) && !wrote_it(op) && op.precedes(read));
         let newer = newer.max_by_key(|(_, op)| op.completed);
-        let read_phrase = self.phrase(blamed);
+        let read_phrase = self.describe(blamed);
         if sources.is_empty() && read.output != Datum::Absent {
             let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
             let related = newer.iter().chain(&failed).map(|(index, _)| *index).collect();
@@ -133,7 +133,7 @@ impl Narrator<'_> {
                 let details = format!(
                     "{read_phrase} returned the value of {} (after a timeout a client must print \"info\", \
                      not \"fail\")",
-                    self.phrase(write)
+                    self.describe(write)
                 );
                 return Some(("a failed write took effect", details, related));
             }
@@ -153,7 +153,7 @@ impl Narrator<'_> {
         if !sources.iter().all(|(_, source)| source.precedes(newer)) {
             return None;
         }
-        let details = format!("{} was acknowledged before {read_phrase}", self.phrase(write));
+        let details = format!("{} was acknowledged before {read_phrase}", self.describe(write));
         let related = [write].into_iter().chain(sources.last().map(|(index, _)| *index)).collect();
         Some((STALE_READ, details, related))
     }

@@ -14,7 +14,7 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Level::Durable => "durable",
             Level::Linearizable => "linearizable",

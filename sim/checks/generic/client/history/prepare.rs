@@ -131,7 +131,7 @@ impl ClientHistory {
     /// Whether an unreported write from a failed client run could explain the operation's result
     /// without showing up as an unknown value. That is possible if the key's values repeat, the key
     /// may have been deleted, or a cas did not swap.
-    pub(super) fn may_have_met_unreported_write(&self, operation: &Operation) -> bool {
+    pub(super) fn may_reflect_unreported_write(&self, operation: &Operation) -> bool {
         let is_earlier =
             |(run, at): &(usize, Instant)| *run != operation.run && Some(*at) < operation.completed;
         if !operation.is_backdated || !self.failed_runs().iter().any(is_earlier) {

@@ -45,7 +45,7 @@ impl Script {
         self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Absent })
     }
 
-    fn saw(&mut self, host: usize, value: Option<i64>) -> &mut Script {
+    fn read(&mut self, host: usize, value: Option<i64>) -> &mut Script {
         let request = request("read", Datum::Absent);
         self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: datum(value) })
     }
@@ -59,8 +59,8 @@ impl Script {
         self.event(host, HistoryEvent::Completed { id: 0, request, kind, output })
     }
 
-    fn reads_back(&mut self, value: Option<i64>) -> &mut Script {
-        self.event(1, HistoryEvent::RunStarted { is_final: true }).saw(1, value).exit(1, 0)
+    fn read_back(&mut self, value: Option<i64>) -> &mut Script {
+        self.event(1, HistoryEvent::RunStarted { is_final: true }).read(1, value).exit(1, 0)
     }
 
     fn check(&self, level: Level) -> (Conclusion, HistoryCheck) {
@@ -84,7 +84,7 @@ impl Script {
 #[test]
 fn lost_write_is_reported_with_key_value_host_and_time() {
     let mut script = Script::default();
-    script.start(1).wrote(1, 1).wrote(1, 2).wrote(1, 3).exit(1, 0).reads_back(Some(1));
+    script.start(1).wrote(1, 1).wrote(1, 2).wrote(1, 3).exit(1, 0).read_back(Some(1));
     assert_eq!(
         script.verdict(Level::Durable),
         "acknowledged writes lost: 2 of 3; c1's write \"k\" = 3 at 0.004 s was acknowledged before \
@@ -100,15 +100,22 @@ fn lost_write_is_reported_with_key_value_host_and_time() {
 #[test]
 fn output_is_ordered_within_a_client_but_not_across_clients() {
     let mut own = Script::default();
-    own.start(1).wrote(1, 1).wrote(1, 2).saw(1, Some(1));
+    own.start(1).wrote(1, 1).wrote(1, 2).read(1, Some(1));
     assert!(own.verdict(Level::Linearizable).starts_with("stale read; c1's write \"k\" = 2"));
 
     let mut buffered = Script::default();
-    buffered.start(1).start(2).wrote(1, 1).wrote(1, 2).saw(2, None).saw(2, Some(1)).saw(2, Some(2));
+    buffered
+        .start(1)
+        .start(2)
+        .wrote(1, 1)
+        .wrote(1, 2)
+        .read(2, None)
+        .read(2, Some(1))
+        .read(2, Some(2));
     assert_eq!(buffered.verdict(Level::Linearizable), "holds");
 
     let mut later_run = Script::default();
-    later_run.start(1).wrote(1, 1).wrote(1, 2).start(2).saw(2, Some(1));
+    later_run.start(1).wrote(1, 1).wrote(1, 2).start(2).read(2, Some(1));
     assert!(later_run.verdict(Level::Linearizable).starts_with("stale read"));
 }
 
@@ -123,7 +130,7 @@ fn either_of_two_concurrent_writers_may_be_last() {
             .wrote(2, 2)
             .exit(1, 0)
             .exit(2, 0)
-            .reads_back(Some(last));
+            .read_back(Some(last));
         assert_eq!(script.verdict(Level::Durable), "holds");
     }
 }
@@ -134,7 +141,7 @@ fn each_failed_run_excuses_one_unreported_value() {
         let mut script = Script::default();
         script.start(1).wrote(1, 1).exit(1, exit_code).start(2);
         for value in values {
-            script.saw(2, Some(*value));
+            script.read(2, Some(*value));
         }
         script.exit(2, 0);
         (
@@ -151,7 +158,7 @@ fn each_failed_run_excuses_one_unreported_value() {
 fn failed_read_back_attempts_excuse_nothing() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 0);
-    script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).reads_back(Some(7));
+    script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).read_back(Some(7));
     assert!(script.verdict(Level::Durable).starts_with("a read returned an unwritten value"));
 }
 
@@ -172,7 +179,7 @@ fn empty_string_for_missing_key_is_never_excused() {
 fn killed_run_may_have_rewritten_a_value() {
     for (exit_code, expected) in [(0, "acknowledged writes lost"), (1, "unknown")] {
         let mut script = Script::default();
-        script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).reads_back(Some(1));
+        script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).read_back(Some(1));
         assert!(script.verdict(Level::Durable).starts_with(expected), "{exit_code}");
     }
 }
@@ -208,7 +215,7 @@ fn operation_open_at_client_death_may_take_effect() {
 #[test]
 fn reads_of_unwritten_key_pass_vacuously() {
     let mut script = Script::default();
-    script.start(1).saw(1, Some(7)).saw(1, Some(8)).exit(1, 0);
+    script.start(1).read(1, Some(7)).read(1, Some(8)).exit(1, 0);
     let (conclusion, check) = script.check(Level::Linearizable);
     assert_eq!((conclusion, check.evidence.gaps.len()), (Conclusion::Holds, 1));
 }
@@ -220,14 +227,14 @@ fn write_that_is_never_read_back_is_a_mistake() {
     let mistake = script.check(Level::Durable).1.evidence.mistake.unwrap();
     assert_eq!(mistake.kind, MistakeKind::NoReadBack);
     assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
-    assert_eq!(script.reads_back(Some(1)).check(Level::Durable).1.evidence.mistake, None);
+    assert_eq!(script.read_back(Some(1)).check(Level::Durable).1.evidence.mistake, None);
 }
 
 #[test]
 fn key_rewritten_before_read_back_does_not_count_as_read_back() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 0).event(1, HistoryEvent::RunStarted { is_final: true });
-    script.wrote(1, 2).saw(1, Some(2));
+    script.wrote(1, 2).read(1, Some(2));
     let mistake = script.check(Level::Durable).1.evidence.mistake;
     assert_eq!(mistake.map(|mistake| mistake.kind), Some(MistakeKind::NoReadBack));
 }
@@ -260,7 +267,7 @@ proptest! {
                 register = value;
                 buffers[host].wrote(host, value);
             } else {
-                buffers[host].saw(host, Some(register));
+                buffers[host].read(host, Some(register));
             }
             if flushes {
                 script.0.append(&mut buffers[host].0);
@@ -270,7 +277,7 @@ proptest! {
             script.0.append(&mut buffer.0);
             script.exit(host, 0);
         }
-        script.reads_back(Some(register));
+        script.read_back(Some(register));
         prop_assert_eq!(script.verdict(Level::Durable), "holds");
         prop_assert_eq!(script.verdict(Level::Linearizable), "holds");
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 
-use super::room::Turn;
+use super::admission::LargeFramePermit;
 use crate::Chunks;
 
 /// The initial buffer size, used before a frame's length is known.
@@ -22,31 +22,31 @@ const FIRST_READ: usize = 4 << 10;
 /// The first increment by which the buffer grows for a longer frame.
 const READ_STEP: usize = 16 << 10;
 /// The maximum capacity that is reserved in advance because the previous frame was that long.
-const TRUSTED: usize = 1 << 20;
+const MAX_PREALLOCATION: usize = 1 << 20;
 /// Spare capacity of at least this many bytes is used before the buffer grows.
-const WORTH_A_READ: usize = 512;
+const MIN_SPARE_CAPACITY: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) bytes: BytesMut,
     /// The length of the next frame including its prefix, or 0 if not yet known.
-    whole: usize,
+    frame_len: usize,
     /// The length of the previous frame including its prefix.
-    last: usize,
+    previous_len: usize,
     /// How long readers have waited for the rest of the next frame.
     waited: Duration,
     /// The permit for a large frame. It is held until the node requests the frame after it.
-    pub(super) turn: Option<Turn>,
+    pub(super) permit: Option<LargeFramePermit>,
     pub(super) ended: bool,
 }
 
 /// A guard that measures a reader's wait for more bytes, and adds it to the total when dropped.
-pub(super) struct Waits<'a> {
+pub(super) struct WaitTimer<'a> {
     sum: &'a mut Duration,
     since: Instant,
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaitTimer<'_> {
     fn drop(&mut self) {
         *self.sum += self.since.elapsed();
     }
@@ -54,7 +54,7 @@ impl Drop for Waits<'_> {
 
 impl Inbox {
     /// Removes and returns the next frame, if it is complete.
-    pub(super) fn frame(&mut self, max: u64) -> io::Result<Option<Chunks>> {
+    pub(super) fn take_frame(&mut self, max: u64) -> io::Result<Option<Chunks>> {
         let Some(head) = self.bytes.first_chunk::<4>() else { return Ok(None) };
         let announced = i32::from_be_bytes(*head);
         let Some(len) = u32::try_from(announced).ok().filter(|len| u64::from(*len) <= max) else {
@@ -62,11 +62,11 @@ impl Inbox {
                 format!("the peer declared a frame of {announced} bytes; allowed: 0 to {max}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         };
-        self.whole = 4 + len as usize;
-        if self.bytes.len() < self.whole {
+        self.frame_len = 4 + len as usize;
+        if self.bytes.len() < self.frame_len {
             return Ok(None);
         }
-        self.last = std::mem::take(&mut self.whole);
+        self.previous_len = std::mem::take(&mut self.frame_len);
         self.waited = Duration::ZERO;
         self.bytes.advance(4);
         let frame = self.bytes.split_to(len as usize).freeze();
@@ -79,36 +79,36 @@ impl Inbox {
     }
 
     /// The length of the next frame including its prefix, or 0 if not yet known.
-    pub(super) fn whole(&self) -> u64 {
-        self.whole as u64
+    pub(super) fn frame_len(&self) -> u64 {
+        self.frame_len as u64
     }
 
     /// Returns the time left until the frame timeout `within` expires, or `None` if no frame has
     /// started.
-    pub(super) fn left(&self, within: Duration) -> Option<Duration> {
+    pub(super) fn time_left(&self, within: Duration) -> Option<Duration> {
         (!self.bytes.is_empty()).then(|| within.saturating_sub(self.waited))
     }
 
     /// If a frame has started, returns a guard that counts waiting time until it is dropped.
-    pub(super) fn waits(&mut self) -> Option<Waits<'_>> {
+    pub(super) fn start_wait_timer(&mut self) -> Option<WaitTimer<'_>> {
         let begun = !self.bytes.is_empty();
-        begun.then(|| Waits { sum: &mut self.waited, since: Instant::now() })
+        begun.then(|| WaitTimer { sum: &mut self.waited, since: Instant::now() })
     }
 
     /// Reserves buffer space for the next read. Called once the socket is readable.
-    pub(super) fn make_room(&mut self) {
-        let here = self.bytes.len();
-        let step = match self.whole {
+    pub(super) fn reserve_for_read(&mut self) {
+        let buffered = self.bytes.len();
+        let step = match self.frame_len {
             0 => FIRST_READ,
             // The permit covers the whole frame.
-            whole if self.turn.is_some() => whole.saturating_sub(here),
+            frame_len if self.permit.is_some() => frame_len.saturating_sub(buffered),
             // Double the buffer, but not beyond the end of the frame.
-            whole => {
-                let trusted = self.last.min(TRUSTED);
-                here.max(READ_STEP).max(trusted).min(whole.saturating_sub(here))
+            frame_len => {
+                let preallocation = self.previous_len.min(MAX_PREALLOCATION);
+                buffered.max(READ_STEP).max(preallocation).min(frame_len.saturating_sub(buffered))
             }
         };
-        if self.bytes.capacity() - here < step.min(WORTH_A_READ) {
+        if self.bytes.capacity() - buffered < step.min(MIN_SPARE_CAPACITY) {
             self.bytes.reserve(step);
         }
     }
@@ -123,44 +123,44 @@ mod tests {
     proptest! {
         #[test]
         fn memory_depends_on_received_bytes_not_declared_length(
-            announced in 0u32..64 << 20, came in 0usize..300_000, piece in 1usize..70_000,
+            announced in 0u32..64 << 20, received in 0usize..300_000, piece in 1usize..70_000,
         ) {
             let mut inbox = Inbox::default();
             prop_assert_eq!(inbox.bytes.capacity(), 0);
             let mut sent = announced.to_be_bytes().to_vec();
-            sent.resize(4 + came.min(announced as usize), 7);
+            sent.resize(4 + received.min(announced as usize), 7);
             let mut rest = &sent[..];
             while !rest.is_empty() {
-                prop_assert_eq!(inbox.frame(64 << 20).unwrap(), None);
-                inbox.make_room();
-                let room = inbox.bytes.capacity() - inbox.bytes.len();
-                let (now, later) = rest.split_at(rest.len().min(piece).min(room));
+                prop_assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
+                inbox.reserve_for_read();
+                let spare = inbox.bytes.capacity() - inbox.bytes.len();
+                let (now, later) = rest.split_at(rest.len().min(piece).min(spare));
                 inbox.bytes.extend_from_slice(now);
                 rest = later;
-                let most = 3 * inbox.bytes.len() + FIRST_READ + READ_STEP;
-                prop_assert!(inbox.bytes.capacity() <= most, "{}", inbox.bytes.capacity());
+                let max_capacity = 3 * inbox.bytes.len() + FIRST_READ + READ_STEP;
+                prop_assert!(inbox.bytes.capacity() <= max_capacity, "{}", inbox.bytes.capacity());
             }
-            let frame = inbox.frame(64 << 20).unwrap();
-            let whole = came >= announced as usize;
-            prop_assert_eq!(frame.map(|f| f.len()), whole.then_some(u64::from(announced)));
+            let frame = inbox.take_frame(64 << 20).unwrap();
+            let complete = received >= announced as usize;
+            prop_assert_eq!(frame.map(|f| f.len()), complete.then_some(u64::from(announced)));
         }
 
         #[test]
         fn long_frame_preallocates_for_the_next(length in 20_000usize..3 << 20) {
             let mut inbox = Inbox::default();
-            let mut room = || {
+            let mut capacity = || {
                 inbox.bytes.extend_from_slice(&(length as u32).to_be_bytes());
-                assert_eq!(inbox.frame(64 << 20).unwrap(), None);
-                inbox.make_room();
-                let room = inbox.bytes.capacity();
+                assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
+                inbox.reserve_for_read();
+                let capacity = inbox.bytes.capacity();
                 inbox.bytes.extend_from_slice(&vec![7; length]);
-                assert!(inbox.frame(64 << 20).unwrap().is_some());
-                room
+                assert!(inbox.take_frame(64 << 20).unwrap().is_some());
+                capacity
             };
-            let first = room();
-            let second = room();
+            let first = capacity();
+            let second = capacity();
             prop_assert!(first <= 4 + FIRST_READ + READ_STEP, "{first}");
-            prop_assert!(second >= length.min(TRUSTED) && second <= 4 + length + FIRST_READ, "{second}");
+            prop_assert!(second >= length.min(MAX_PREALLOCATION) && second <= 4 + length + FIRST_READ, "{second}");
         }
 
         #[test]
@@ -168,7 +168,7 @@ mod tests {
             let mut inbox = Inbox::default();
             inbox.bytes.extend_from_slice(&announced.to_be_bytes());
             let allowed = u64::try_from(announced).is_ok_and(|len| len <= max);
-            prop_assert_eq!(inbox.frame(max).is_ok(), allowed);
+            prop_assert_eq!(inbox.take_frame(max).is_ok(), allowed);
         }
 
         #[test]
@@ -184,9 +184,9 @@ mod tests {
             let mut inbox = Inbox::default();
             let mut got = Vec::new();
             for part in sent.chunks(piece) {
-                inbox.make_room();
+                inbox.reserve_for_read();
                 inbox.bytes.extend_from_slice(part);
-                while let Some(frame) = inbox.frame(9000).unwrap() {
+                while let Some(frame) = inbox.take_frame(9000).unwrap() {
                     got.push(frame.to_bytes().to_vec());
                 }
             }

@@ -17,14 +17,14 @@ use crate::backend::Done;
 
 /// The overhead that each frame counts against the window, roughly the memory used by the shortest
 /// frame.
-const FRAME_COST: u64 = 256;
+const FRAME_OVERHEAD: u64 = 256;
 /// The maximum number of slices per vectored write.
 const WRITE_SLICES: usize = 128;
 
 /// A frame whose sender is waiting for space in the window.
-pub(super) struct Waiting {
+pub(super) struct BlockedSend {
     pub(super) frame: Chunks,
-    pub(super) taken: oneshot::Sender<io::Result<Done>>,
+    pub(super) accepted: oneshot::Sender<io::Result<Done>>,
 }
 
 #[derive(Default)]
@@ -32,9 +32,9 @@ pub(super) struct Outbox {
     queue: VecDeque<Chunks>,
     /// The bytes that are queued or being written, including the overhead per frame.
     pub(super) queued: u64,
-    pub(super) waiting: VecDeque<Waiting>,
+    pub(super) waiting: VecDeque<BlockedSend>,
     pub(super) half_closed: bool,
-    pub(super) reader_gone: bool,
+    pub(super) reader_closed: bool,
     pub(super) failed: Option<io::ErrorKind>,
 }
 
@@ -44,7 +44,7 @@ impl Outbox {
         if !self.waiting.is_empty() || !self.has_room(&frame, window) {
             return Err(frame);
         }
-        self.take(frame);
+        self.enqueue(frame);
         Ok(())
     }
 
@@ -52,7 +52,7 @@ impl Outbox {
         self.queued == 0 || self.queued + cost(frame) <= window
     }
 
-    fn take(&mut self, frame: Chunks) {
+    fn enqueue(&mut self, frame: Chunks) {
         self.queued += cost(&frame);
         self.queue.push_back(frame);
     }
@@ -60,15 +60,15 @@ impl Outbox {
     /// Moves waiting frames into the window. Discards frames whose sender has stopped waiting.
     pub(super) fn admit(&mut self, window: u64) {
         while let Some(first) = self.waiting.front() {
-            if !first.taken.is_closed() && !self.has_room(&first.frame, window) {
+            if !first.accepted.is_closed() && !self.has_room(&first.frame, window) {
                 return;
             }
             let Some(first) = self.waiting.pop_front() else { return };
-            if first.taken.is_closed() {
+            if first.accepted.is_closed() {
                 continue;
             }
-            if first.taken.send(Ok(Done::Unit)).is_ok() {
-                self.take(first.frame);
+            if first.accepted.send(Ok(Done::Unit)).is_ok() {
+                self.enqueue(first.frame);
             }
         }
     }
@@ -78,38 +78,38 @@ impl Outbox {
         self.queue.clear();
         self.queued = 0;
         for waiting in self.waiting.drain(..) {
-            let _ = waiting.taken.send(Err(kind.into()));
+            let _ = waiting.accepted.send(Err(kind.into()));
         }
     }
 
     /// Returns the writer's next action, dequeuing as many frames as fit in one write and adding
     /// their length prefixes.
-    pub(super) fn next(&mut self) -> Next {
+    pub(super) fn next_action(&mut self) -> WriterAction {
         let mut parts = VecDeque::new();
-        let mut taken = 0;
+        let mut window_bytes = 0;
         while parts.len() < WRITE_SLICES {
             let Some(frame) = self.queue.pop_front() else { break };
             // The frame size limit keeps the length below 2^31.
             parts.push_back(Bytes::copy_from_slice(&(frame.len() as u32).to_be_bytes()));
             parts.extend(frame.parts().cloned());
-            taken += cost(&frame);
+            window_bytes += cost(&frame);
         }
         if !parts.is_empty() {
-            return Next::Write(parts, taken);
+            return WriterAction::Write(parts, window_bytes);
         }
         // An aborted connection must not close gracefully, because a FIN would hide the reset that
         // follows.
         let finished = self.half_closed && self.waiting.is_empty() && self.failed.is_none();
-        if finished { Next::Finish } else { Next::Wait }
+        if finished { WriterAction::Finish } else { WriterAction::Wait }
     }
 }
 
 fn cost(frame: &Chunks) -> u64 {
-    frame.len() + FRAME_COST
+    frame.len() + FRAME_OVERHEAD
 }
 
 /// The writer task's next action.
-pub(super) enum Next {
+pub(super) enum WriterAction {
     /// Write these slices, which free the given number of bytes in the window.
     Write(VecDeque<Bytes>, u64),
     Wait,

@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::txn::{self, FAN, Step};
+use super::txn::{self, MAX_FAN_OUT, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::cycle::{Edge, Kind};
@@ -46,7 +46,7 @@ struct Key<'a> {
     reads: Vec<Read<'a>>,
 }
 
-struct Lists<'a, 'b> {
+struct ListAppendChecker<'a, 'b> {
     views: &'a [View<'a>],
     level: Consistency,
     edges: Vec<Edge<'a>>,
@@ -59,40 +59,41 @@ pub(super) fn check(
     views: &[View<'_>],
     outcome: &mut Outcome,
 ) -> Result<(), String> {
-    let mut lists = Lists { views, level: txn::level(case), edges: Vec::new(), outcome };
+    let mut lists =
+        ListAppendChecker { views, level: txn::level(case), edges: Vec::new(), outcome };
     let mut keys: BTreeMap<&Datum, Key<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::steps(view, &["append"])?;
         if steps.iter().any(|s| !s.writes && !matches!(s.value, Datum::List(_) | Datum::Absent)) {
-            return Err(view.op.wrong("a read must return a list"));
+            return Err(view.op.invalid_op_error("a read must return a list"));
         }
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
-            lists.own(by, steps, keys.entry(steps[0].key).or_default());
+            lists.record_steps(by, steps, keys.entry(steps[0].key).or_default());
         }
     }
-    keys.iter().for_each(|(name, key)| lists.key(name, key));
+    keys.iter().for_each(|(name, key)| lists.check_key(name, key));
     txn::cycles(case, views, views.len(), lists.edges, Vec::new(), outcome);
     Ok(())
 }
 
-impl<'a> Lists<'a, '_> {
+impl<'a> ListAppendChecker<'a, '_> {
     fn finding(&self, name: &'static str, key: &Datum, by: &[usize], text: &str) -> Finding {
         let others = by.iter().map(|by| self.views[*by].n).collect();
-        Finding { others, ..self.views[by[0]].shows(name, format!("key {}: {text}", brief(key))) }
+        Finding { others, ..self.views[by[0]].finding(name, format!("key {}: {text}", brief(key))) }
     }
 
-    fn wrong(&mut self, name: &'static str, key: &Datum, by: &[usize], text: &str) {
+    fn report(&mut self, name: &'static str, key: &Datum, by: &[usize], text: &str) {
         self.outcome.add(self.finding(name, key, by, text));
     }
 
     /// Records one transaction's micro-operations on one key, and checks their internal
     /// consistency.
-    fn own(&mut self, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) {
+    fn record_steps(&mut self, by: usize, steps: &[MicroOp<'a>], key: &mut Key<'a>) {
         let last = steps.iter().rposition(|step| step.writes);
         let mut own: Vec<&Datum> = Vec::new();
         let mut before: Option<&[Datum]> = None;
-        for (i, Step { writes, value, key: name }) in steps.iter().enumerate() {
+        for (i, MicroOp { writes, value, key: name }) in steps.iter().enumerate() {
             if *writes {
                 key.appends.push(Append {
                     by,
@@ -113,7 +114,7 @@ impl<'a> Lists<'a, '_> {
                     "the transaction read {}, which contradicts its own earlier operations",
                     brief(value)
                 );
-                self.wrong("internal", name, &[by], &text);
+                self.report("internal", name, &[by], &text);
             } else {
                 let updates = own.is_empty() && last.is_some();
                 key.reads.push(Read { by, list: value, foreign: foreign.len(), updates });
@@ -121,7 +122,7 @@ impl<'a> Lists<'a, '_> {
         }
     }
 
-    fn key(&mut self, name: &'a Datum, key: &Key<'a>) {
+    fn check_key(&mut self, name: &'a Datum, key: &Key<'a>) {
         let failed = |append: &Append<'_>| self.views[append.by].status == Status::Fail;
         let mut writers: BTreeMap<&Datum, &Append<'a>> = BTreeMap::new();
         for append in &key.appends {
@@ -137,14 +138,16 @@ impl<'a> Lists<'a, '_> {
             return;
         };
         let order = items(longest.list);
-        if let Some(odd) = key.reads.iter().find(|read| !order.starts_with(items(read.list))) {
+        if let Some(inconsistent) =
+            key.reads.iter().find(|read| !order.starts_with(items(read.list)))
+        {
             let other = self.views[longest.by].op.name();
             let text = format!(
                 "the transaction read {}, but op {other} read {}",
-                brief(odd.list),
+                brief(inconsistent.list),
                 brief(longest.list)
             );
-            return self.wrong("incompatible-order", name, &[odd.by, longest.by], &text);
+            return self.report("incompatible-order", name, &[inconsistent.by, longest.by], &text);
         }
         let mut updates: Vec<&Read<'a>> = key.reads.iter().filter(|read| read.updates).collect();
         updates.sort_by_key(|read| read.foreign);
@@ -153,20 +156,20 @@ impl<'a> Lists<'a, '_> {
             let lost = txn::lost_update(self.views, self.level, (name, same[0].list), updaters);
             lost.into_iter().for_each(|finding| self.outcome.add(finding));
         }
-        let (order, seen) = self.order(name, key, order, &writers);
+        let (order, seen) = self.version_order(name, key, order, &writers);
         let unread = |append: &&Append<'_>| {
             self.views[append.by].status == Status::Ok && !seen.contains(append.value)
         };
         let mut unread: Vec<&Append<'a>> = key.appends.iter().filter(unread).collect();
         // The earliest acknowledged are the ones that a later read must not miss.
         unread.sort_by_key(|append| self.views[append.by].ret);
-        unread.truncate(FAN);
+        unread.truncate(MAX_FAN_OUT);
         self.link(name, key, &order, &unread);
     }
 
     /// Returns the valid append behind each value of the longest read, and the set of those values.
     /// Reports invalid values.
-    fn order<'k>(
+    fn version_order<'k>(
         &mut self,
         name: &Datum,
         key: &Key<'a>,
@@ -175,7 +178,7 @@ impl<'a> Lists<'a, '_> {
     ) -> (Vec<Option<&'k Append<'a>>>, BTreeSet<&'a Datum>) {
         let mut order = Vec::new();
         let mut seen = BTreeSet::new();
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         for (at, value) in values.iter().enumerate() {
             let append = writers.get(value).copied();
             let wrong = match append {
@@ -190,7 +193,9 @@ impl<'a> Lists<'a, '_> {
                 Some(_) => None,
             };
             order.push(append.filter(|_| wrong.is_none()));
-            let Some((anomaly, why)) = wrong.filter(|wrong| told.insert(*wrong)) else { continue };
+            let Some((anomaly, why)) = wrong.filter(|wrong| reported.insert(*wrong)) else {
+                continue;
+            };
             let readers = key.reads.iter().filter(|read| items(read.list).len() > at);
             let Some(first) = readers.min_by_key(|read| self.views[read.by].ret) else { continue };
             let by: Vec<usize> =
@@ -203,7 +208,7 @@ impl<'a> Lists<'a, '_> {
             );
             // Without real-time order, the value may still be appended later in the history.
             let lasts = append.is_some() || self.level == Consistency::Linearizable;
-            self.outcome.add(Finding { lasts, ..finding });
+            self.outcome.add(Finding { is_permanent: lasts, ..finding });
         }
         (order, seen)
     }
@@ -233,7 +238,7 @@ impl<'a> Lists<'a, '_> {
                 Some(append) if append.by == read.by => {
                     let text =
                         format!("the transaction read {} before appending it", brief(append.value));
-                    self.wrong("internal", name, &[read.by], &text);
+                    self.report("internal", name, &[read.by], &text);
                     continue;
                 }
                 Some(append) if !append.last => {
@@ -241,7 +246,7 @@ impl<'a> Lists<'a, '_> {
                         "the transaction read {}, an intermediate state of another transaction",
                         brief(read.list)
                     );
-                    self.wrong("G1b", name, &[read.by, append.by], &text);
+                    self.report("G1b", name, &[read.by, append.by], &text);
                     continue;
                 }
                 Some(append) => {

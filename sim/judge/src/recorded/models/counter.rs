@@ -17,20 +17,20 @@ use crate::recorded::view::{Case, Finding, Outcome, View};
 /// Whether only the final reads are checked.
 pub(super) fn eventual(case: &Case<'_>) -> bool {
     match case.options.consistency {
-        None => case.recording.calls.iter().any(|call| call.last),
+        None => case.recording.calls.iter().any(|call| call.is_final),
         level => level == Some(Consistency::Eventual),
     }
 }
 
 /// Prefix sums of added amounts, by event position.
-struct Sums(Vec<(i64, i128)>);
+struct PrefixSums(Vec<(i64, i128)>);
 
-impl Sums {
-    fn of(amounts: impl Iterator<Item = (i64, i64)>) -> Sums {
+impl PrefixSums {
+    fn of(amounts: impl Iterator<Item = (i64, i64)>) -> PrefixSums {
         let mut sums: Vec<(i64, i128)> = amounts.map(|(at, amount)| (at, amount.into())).collect();
         sums.sort_unstable();
         (1..sums.len()).for_each(|i| sums[i].1 += sums[i - 1].1);
-        Sums(sums)
+        PrefixSums(sums)
     }
 
     fn before(&self, event: i64) -> i128 {
@@ -60,35 +60,37 @@ pub(super) fn check(
                 reads.push((view, 0))
             }
             ("read", _, None | Some(Datum::Absent)) => {}
-            ("add" | "read", ..) => return Err(view.op.wrong("counter values must be integers")),
-            _ => return view.alien("add, read"),
+            ("add" | "read", ..) => {
+                return Err(view.op.invalid_op_error("counter values must be integers"));
+            }
+            _ => return view.unsupported_op("add, read"),
         }
     }
     if eventual {
-        let marked = views.iter().any(|view| view.op.last);
+        let marked = views.iter().any(|view| view.op.is_final);
         let last_add = adds.iter().map(|(view, _)| view.ret.unwrap_or(view.op.call)).max();
         let all = reads.len();
         keep_final(&mut reads, marked, last_add);
         outcome.skipped_reads += (all - reads.len()) as u64;
     }
     let linear = case.options.consistency == Some(Consistency::Linearizable);
-    let [(asked_up, done_up), (asked_down, done_down)] = [1, -1].map(|sign| {
+    let [(invoked_up, done_up), (invoked_down, done_down)] = [1, -1].map(|sign| {
         let those = adds.iter().filter(|(_, amount)| amount.signum() == sign);
-        let asked = Sums::of(those.clone().map(|(view, amount)| (view.op.call, *amount)));
-        (asked, Sums::of(those.map(|(view, amount)| (view.end(), *amount))))
+        let invoked = PrefixSums::of(those.clone().map(|(view, amount)| (view.op.call, *amount)));
+        (invoked, PrefixSums::of(those.map(|(view, amount)| (view.end(), *amount))))
     });
     let mut within = true;
     for (view, found) in &reads {
-        let least = i128::from(init) + done_up.before(view.op.call) + asked_down.before(view.end());
-        let most = i128::from(init) + done_down.before(view.op.call) + asked_up.before(view.end());
-        if !(least..=most).contains(&i128::from(*found)) {
+        let min = i128::from(init) + done_up.before(view.op.call) + invoked_down.before(view.end());
+        let max = i128::from(init) + done_down.before(view.op.call) + invoked_up.before(view.end());
+        if !(min..=max).contains(&i128::from(*found)) {
             within = false;
-            let text = format!("read returned {found}; expected {least} to {most}");
+            let text = format!("read returned {found}; expected {min} to {max}");
             // Without an explicit consistency level, a later `:final?` read could exempt this read
             // from the check.
             outcome.add(Finding {
-                lasts: linear || view.op.last,
-                ..view.shows("out-of-bounds", text)
+                is_permanent: linear || view.op.is_final,
+                ..view.finding("out-of-bounds", text)
             });
         }
     }
@@ -114,7 +116,7 @@ pub(super) fn check(
 /// follows all adds.
 fn keep_final(reads: &mut Vec<(&View<'_>, i64)>, marked: bool, last_add: Option<i64>) {
     if marked {
-        return reads.retain(|(view, _)| view.op.last);
+        return reads.retain(|(view, _)| view.op.is_final);
     }
     let last: BTreeMap<&str, usize> =
         reads.iter().map(|(view, _)| (&*view.op.process, view.n)).collect();

@@ -14,7 +14,7 @@ use crate::history::Status;
 use crate::recorded::counts;
 use crate::recorded::options::Model;
 use crate::recorded::precedence::Precedence;
-use crate::recorded::view::{Case, Fate, Finding, Outcome, View};
+use crate::recorded::view::{Case, Finding, Outcome, View, WriteStatus};
 
 /// The durability check of one object. Operations are named by their position in `views`.
 struct Audit<'a> {
@@ -40,7 +40,8 @@ pub(super) fn check(
         Model::Kafka => audit.kafka(),
         _ => audit.keys(),
     }?;
-    let unread = |view: &&View<'_>| outcome.fates.get(&view.n) == Some(&Fate::Unread);
+    let unread =
+        |view: &&View<'_>| outcome.write_statuses.get(&view.n) == Some(&WriteStatus::Unread);
     for _ in 0..views.iter().filter(unread).count() {
         outcome.unknown = true;
         outcome.remark("acknowledged writes that no ok final read covers");
@@ -53,24 +54,24 @@ impl Audit<'_> {
     /// need not be read back.
     fn cover(&mut self, write: usize, covered: bool) {
         if covered {
-            self.settle(write, Fate::ReadBack);
-        } else if !self.views[write].op.last {
-            self.settle(write, Fate::Unread);
+            self.record_fate(write, WriteStatus::ReadBack);
+        } else if !self.views[write].op.is_final {
+            self.record_fate(write, WriteStatus::Unread);
         }
     }
 
-    fn settle(&mut self, write: usize, fate: Fate) {
+    fn record_fate(&mut self, write: usize, fate: WriteStatus) {
         if self.views[write].status == Status::Ok {
-            let known = self.outcome.fates.entry(self.views[write].n).or_insert(fate);
+            let known = self.outcome.write_statuses.entry(self.views[write].n).or_insert(fate);
             *known = fate.max(*known);
         }
     }
 
     /// Marks the `lost` writes, and returns a finding that blames `read` and shows the last of them.
     fn blame(&mut self, read: usize, name: &'static str, text: String, lost: &[usize]) -> Finding {
-        lost.iter().for_each(|write| self.settle(*write, Fate::Lost));
+        lost.iter().for_each(|write| self.record_fate(*write, WriteStatus::Lost));
         let last = lost.iter().max_by_key(|write| self.order.end[**write]);
-        let mut finding = self.views[read].shows(name, text);
+        let mut finding = self.views[read].finding(name, text);
         if let Some(last) = last.map(|write| &self.views[*write]) {
             finding.others.push(last.n);
             let op = format!("op {}, {}", last.op.name(), last.label());
@@ -95,12 +96,14 @@ impl Audit<'_> {
             match (view.f(), view.input, view.output) {
                 ("add", ..) if view.status == Status::Fail => {}
                 ("add", Datum::Int(amount), _) => adds.push((i, i128::from(*amount))),
-                ("read", ..) if !view.op.last || !counts::reads(self.case, view) => {}
+                ("read", ..) if !view.op.is_final || !counts::reads(self.case, view) => {}
                 ("read", _, Some(Datum::Int(found))) => reads.push((i, i128::from(*found))),
                 ("read", _, Some(Datum::Absent)) => reads.push((i, 0)),
                 ("read", _, None) => {}
-                ("add" | "read", ..) => return Err(view.op.wrong("expected an integer")),
-                _ => return view.alien("add, read"),
+                ("add" | "read", ..) => {
+                    return Err(view.op.invalid_op_error("expected an integer"));
+                }
+                _ => return view.unsupported_op("add, read"),
             }
         }
         for &(add, _) in &adds {
@@ -116,26 +119,26 @@ impl Audit<'_> {
     fn counter_read(&mut self, read: usize, sum: i128, init: i64, adds: &[(usize, i128)]) {
         let invoked =
             adds.iter().filter(|(add, _)| self.views[*add].op.call < self.order.end[read]);
-        let (owed, optional): (Vec<&(usize, i128)>, Vec<_>) =
+        let (required, optional): (Vec<&(usize, i128)>, Vec<_>) =
             invoked.partition(|(add, _)| self.order.precedes(*add, read));
-        let certain: i128 = owed.iter().map(|(_, amount)| amount).sum();
-        let least = certain + optional.iter().map(|(_, amount)| *amount.min(&0)).sum::<i128>();
-        let most = certain + optional.iter().map(|(_, amount)| *amount.max(&0)).sum::<i128>();
-        let mut deficit = sum.clamp(least, most) - sum;
+        let certain: i128 = required.iter().map(|(_, amount)| amount).sum();
+        let min = certain + optional.iter().map(|(_, amount)| *amount.min(&0)).sum::<i128>();
+        let max = certain + optional.iter().map(|(_, amount)| *amount.max(&0)).sum::<i128>();
+        let mut deficit = sum.clamp(min, max) - sum;
         if deficit == 0 {
             return;
         }
         // A sum does not say which adds are missing. The latest ones that explain the deficit are blamed.
         let sign = deficit.signum();
         let mut lost = Vec::new();
-        for (add, amount) in owed.into_iter().rev() {
+        for (add, amount) in required.into_iter().rev() {
             if deficit.signum() == sign && amount.signum() == sign {
                 deficit -= amount;
                 lost.push(*add);
             }
         }
-        let [found, least, most] = [sum, least, most].map(|sum| sum + i128::from(init));
-        let text = format!("the final read found {found}; expected {least} to {most}");
+        let [found, min, max] = [sum, min, max].map(|sum| sum + i128::from(init));
+        let text = format!("the final read found {found}; expected {min} to {max}");
         let finding = self.blame(read, "out-of-bounds", text, &lost);
         self.outcome.add(finding);
     }

@@ -19,7 +19,7 @@ pub(super) fn registers(
 ) -> Result<(), String> {
     let mut tasks = Vec::new();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
-        let step = |step: txn::Step<'_>| match (step.writes, step.value) {
+        let step = |step: txn::MicroOp<'_>| match (step.writes, step.value) {
             (true, value) => Some(Step::Put(step.key.clone(), value.clone())),
             (false, Datum::Absent) if case.options.nil_reads_any => None,
             (false, value) => Some(Step::Is(step.key.clone(), value.clone())),
@@ -49,7 +49,8 @@ pub(super) fn ranges(
             tasks.extend(range(view)?.map(|step| Task::new(view, vec![step])));
             continue;
         }
-        let key = view.key.ok_or_else(|| view.op.wrong("the operation has no key"))?.clone();
+        let key =
+            view.key.ok_or_else(|| view.op.invalid_op_error("the operation has no key"))?.clone();
         let op = registers::op(case, view)?;
         let steps = match op.action {
             _ if op.status == Status::Fail => continue,
@@ -67,7 +68,8 @@ pub(super) fn ranges(
 }
 
 fn range(view: &View<'_>) -> Result<Option<Step>, String> {
-    let wrong = || view.op.wrong("a range must take [from to] and return [[key value] ..]");
+    let wrong =
+        || view.op.invalid_op_error("a range must take [from to] and return [[key value] ..]");
     let (from, to) = pair(view.input).ok_or_else(wrong)?;
     let Some(output) = view.output else { return Ok(None) };
     if !matches!(output, Datum::List(_) | Datum::Absent) {

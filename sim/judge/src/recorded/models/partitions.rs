@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 use crate::kafka::{Action, anomalies};
-use crate::recorded::edn::{items, pair, spelled, word};
+use crate::recorded::edn::{items, pair, to_edn, word};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
 /// Checks all partitions.
@@ -46,7 +46,7 @@ pub(super) fn check(
                 id,
                 status,
                 client: Some(format!("{process} {since}")),
-                ..view.asks(action)
+                ..view.to_op(action)
             });
         }
     }
@@ -60,7 +60,11 @@ pub(super) fn check(
         let Some(view) = views.iter().rfind(by) else { continue };
         // A later poll may still return a missing record.
         let lasts = !matches!(anomaly.name, "unseen" | "lost-write");
-        outcome.add(Finding { at: anomaly.at, lasts, ..view.shows(anomaly.name, anomaly.text) });
+        outcome.add(Finding {
+            at: anomaly.at,
+            is_permanent: lasts,
+            ..view.finding(anomaly.name, anomaly.text)
+        });
     }
     Ok(())
 }
@@ -70,10 +74,10 @@ pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
     match view.f() {
         "send" | "poll" | "txn" => {}
         "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
-        _ => return view.alien("send, poll, txn, assign, subscribe, crash"),
+        _ => return view.unsupported_op("send, poll, txn, assign, subscribe, crash"),
     }
     let wrong = || {
-        view.op.wrong(
+        view.op.invalid_op_error(
             "expected micro-operations of the form [:send key value] or [:poll \
              {key [[offset value] ..]}]",
         )
@@ -82,11 +86,11 @@ pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
     steps.iter().map(|step| action(step, view.status == Status::Ok).ok_or_else(wrong)).collect()
 }
 
-fn action(step: &Datum, answered: bool) -> Option<Action> {
-    let name = |key: &Datum| word(key).map_or_else(|| spelled(key), str::to_string);
+fn action(step: &Datum, is_ok: bool) -> Option<Action> {
+    let name = |key: &Datum| word(key).map_or_else(|| to_edn(key), str::to_string);
     let (f, rest) = items(step).split_first()?;
     Some(match (word(f)?, rest) {
-        ("send", [key, value]) => match pair(value).filter(|_| answered) {
+        ("send", [key, value]) => match pair(value).filter(|_| is_ok) {
             Some((Datum::Int(offset @ 0..), value)) => {
                 Action::Send(name(key), value.clone(), Some(*offset))
             }
@@ -97,8 +101,8 @@ fn action(step: &Datum, answered: bool) -> Option<Action> {
         ("poll", [polled]) => {
             let mut records = Vec::new();
             for partition in items(polled) {
-                let (key, brought) = pair(partition)?;
-                for record in items(brought) {
+                let (key, polled_records) = pair(partition)?;
+                for record in items(polled_records) {
                     let (Datum::Int(offset @ 0..), value) = pair(record)? else { return None };
                     records.push((name(key), *offset, value.clone()));
                 }

@@ -19,11 +19,11 @@ use crate::recorded::view::{Case, Finding, Outcome, View};
 /// The operations on a queue, grouped by effect.
 #[derive(Default)]
 struct Queue<'a> {
-    entered: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
-    taken: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
+    enqueued: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
+    dequeued: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
     empty: Vec<&'a View<'a>>,
     /// Dequeues and drains of unknown outcome.
-    blind: Vec<&'a View<'a>>,
+    indeterminate: Vec<&'a View<'a>>,
 }
 
 /// Checks one queue.
@@ -37,30 +37,32 @@ pub(super) fn check(
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         match (view.f(), view.output) {
             ("enqueue", _) if *view.input == Datum::Absent => {
-                return Err(view.op.wrong(
+                return Err(view.op.invalid_op_error(
                     "cannot enqueue nil, because nil is the result of dequeuing from an empty \
                      queue",
                 ));
             }
-            ("enqueue", _) => queue.entered.entry(view.input).or_default().push(view),
-            ("dequeue" | "drain", None) => queue.blind.push(view),
+            ("enqueue", _) => queue.enqueued.entry(view.input).or_default().push(view),
+            ("dequeue" | "drain", None) => queue.indeterminate.push(view),
             ("dequeue", Some(Datum::Absent)) => queue.empty.push(view),
-            ("dequeue", Some(value)) => queue.taken.entry(value).or_default().push(view),
+            ("dequeue", Some(value)) => queue.dequeued.entry(value).or_default().push(view),
             ("drain", Some(all @ (Datum::List(_) | Datum::Absent))) => {
                 items(all)
                     .iter()
-                    .for_each(|value| queue.taken.entry(value).or_default().push(view));
+                    .for_each(|value| queue.dequeued.entry(value).or_default().push(view));
                 queue.empty.push(view);
             }
-            ("drain", _) => return Err(view.op.wrong("a drain must return a list")),
-            _ => return view.alien("enqueue, dequeue, drain"),
+            ("drain", _) => return Err(view.op.invalid_op_error("a drain must return a list")),
+            _ => return view.unsupported_op("enqueue, dequeue, drain"),
         }
     }
     let ordered = case.options.consistency != Some(Consistency::Eventual);
-    let mut found = queue.made_up();
-    found.extend(queue.passed_over(ordered));
+    let mut found = queue.excess_dequeues();
+    found.extend(queue.skipped_values(ordered));
     if !ordered && found.is_empty() {
-        found.extend(queue.left_over().map(|finding| Finding { lasts: false, ..finding }));
+        found.extend(
+            queue.undrained_values().map(|finding| Finding { is_permanent: false, ..finding }),
+        );
     }
     if ordered && found.is_empty() {
         order::check(queue.tasks(), (&BTreeMap::new(), &Datum::Absent), budget, outcome);
@@ -71,43 +73,51 @@ pub(super) fn check(
 
 impl<'a> Queue<'a> {
     /// Finds values that were dequeued more often than they had been enqueued.
-    fn made_up(&self) -> Vec<Finding> {
-        let wrong = |(value, takers): (&&Datum, &Vec<&View<'_>>)| {
-            let entered = self.entered.get(value).map_or(&[][..], Vec::as_slice);
-            let mut takers = takers.clone();
-            takers.sort_by_key(|view| view.end());
-            let short = |i: &usize| entered.get(*i).is_none_or(|by| by.op.call > takers[*i].end());
-            Some(match (0..takers.len()).find(short)? {
-                0 => takers[0].shows(
+    fn excess_dequeues(&self) -> Vec<Finding> {
+        let wrong = |(value, dequeues): (&&Datum, &Vec<&View<'_>>)| {
+            let enqueued = self.enqueued.get(value).map_or(&[][..], Vec::as_slice);
+            let mut dequeues = dequeues.clone();
+            dequeues.sort_by_key(|view| view.end());
+            let short =
+                |i: &usize| enqueued.get(*i).is_none_or(|by| by.op.call > dequeues[*i].end());
+            Some(match (0..dequeues.len()).find(short)? {
+                0 => dequeues[0].finding(
                     "unexpected",
                     format!("{} was dequeued but had not been enqueued", brief(value)),
                 ),
                 i => {
                     let text =
                         format!("{} was dequeued more often than it was enqueued", brief(value));
-                    Finding { others: vec![takers[i - 1].n], ..takers[i].shows("duplicate", text) }
+                    Finding {
+                        others: vec![dequeues[i - 1].n],
+                        ..dequeues[i].finding("duplicate", text)
+                    }
                 }
             })
         };
-        self.taken.iter().filter_map(wrong).collect()
+        self.dequeued.iter().filter_map(wrong).collect()
     }
 
     /// Returns the earliest and latest positions at which `value` can leave the queue.
-    fn leaves(&self, value: &Datum) -> (i64, i64) {
-        match (self.entered[value].len(), self.taken.get(value)) {
+    fn dequeue_window(&self, value: &Datum) -> (i64, i64) {
+        match (self.enqueued[value].len(), self.dequeued.get(value)) {
             (2.., _) => (i64::MIN, i64::MAX),
-            (_, Some(takers)) => (takers[0].op.call, takers[0].end()),
-            (_, None) => (self.blind.first().map_or(i64::MAX, |view| view.op.call), i64::MAX),
+            (_, Some(dequeues)) => (dequeues[0].op.call, dequeues[0].end()),
+            (_, None) => {
+                (self.indeterminate.first().map_or(i64::MAX, |view| view.op.call), i64::MAX)
+            }
         }
     }
 
     /// Finds values that were still queued when a later value was dequeued or the queue was found
     /// empty.
-    fn passed_over(&self, ordered: bool) -> Vec<Finding> {
-        let entered =
-            self.entered.iter().map(|(value, by)| (by[0].end(), self.leaves(value).0, by[0]));
-        let mut stays: Vec<(i64, i64, &View<'_>)> = entered.collect();
-        stays.sort_by_key(|(entered, ..)| *entered);
+    fn skipped_values(&self, ordered: bool) -> Vec<Finding> {
+        let enqueued = self
+            .enqueued
+            .iter()
+            .map(|(value, by)| (by[0].end(), self.dequeue_window(value).0, by[0]));
+        let mut stays: Vec<(i64, i64, &View<'_>)> = enqueued.collect();
+        stays.sort_by_key(|(enqueued, ..)| *enqueued);
         // Running maximum: each entry now holds the value that stays queued longest among those
         // enqueued by its position.
         for i in 1..stays.len() {
@@ -115,13 +125,14 @@ impl<'a> Queue<'a> {
                 stays[i] = (stays[i].0, stays[i - 1].1, stays[i - 1].2);
             }
         }
-        let there = |from: i64, to: i64| {
+        let queued_throughout = |from: i64, to: i64| {
             let (_, until, by) = stays[..stays.partition_point(|(at, ..)| *at < from)].last()?;
             (*until > to).then_some(*by)
         };
         let mut found = Vec::new();
         for view in self.empty.iter().filter(|view| ordered || view.f() == "drain") {
-            let Some(by) = there(view.op.call, if ordered { view.end() } else { i64::MAX - 1 })
+            let Some(by) =
+                queued_throughout(view.op.call, if ordered { view.end() } else { i64::MAX - 1 })
             else {
                 continue;
             };
@@ -129,50 +140,58 @@ impl<'a> Queue<'a> {
                 "{} was still in the queue when the queue was found empty",
                 brief(by.input)
             );
-            found.push(Finding { others: vec![by.n], lasts: ordered, ..view.shows("lost", text) });
+            found.push(Finding {
+                others: vec![by.n],
+                is_permanent: ordered,
+                ..view.finding("lost", text)
+            });
         }
-        for (value, takers) in self.taken.iter().filter(|_| ordered) {
-            let Some(own) = self.entered.get(value).map(|by| by[0]) else { continue };
-            let Some(by) = there(own.op.call, takers[0].end()) else { continue };
+        for (value, dequeues) in self.dequeued.iter().filter(|_| ordered) {
+            let Some(own) = self.enqueued.get(value).map(|by| by[0]) else { continue };
+            let Some(by) = queued_throughout(own.op.call, dequeues[0].end()) else { continue };
             let text =
                 format!("{} was dequeued while {} was ahead of it", brief(value), brief(by.input));
-            found.push(Finding { others: vec![by.n, own.n], ..takers[0].shows("reordered", text) });
+            found.push(Finding {
+                others: vec![by.n, own.n],
+                ..dequeues[0].finding("reordered", text)
+            });
         }
         found
     }
 
     /// Reports a loss if more values enqueued before the last drain were never dequeued than
     /// indeterminate dequeues can explain.
-    fn left_over(&self) -> Option<Finding> {
+    fn undrained_values(&self) -> Option<Finding> {
         let drain = self.empty.iter().rfind(|view| view.f() == "drain")?;
         let stays = |(value, by): &(&&Datum, &Vec<&View<'_>>)| {
-            !self.taken.contains_key(*value) && by.iter().any(|by| by.end() < drain.op.call)
+            !self.dequeued.contains_key(*value) && by.iter().any(|by| by.end() < drain.op.call)
         };
-        let left = self.entered.iter().filter(stays).count();
-        let blind = self.blind.len();
+        let left = self.enqueued.iter().filter(stays).count();
+        let indeterminate = self.indeterminate.len();
         let text = format!(
-            "{left} values were never dequeued, and only {blind} dequeues were indeterminate"
+            "{left} values were never dequeued, and only {indeterminate} dequeues were indeterminate"
         );
-        let lost = left > blind && self.blind.iter().all(|view| view.f() != "drain");
-        lost.then(|| drain.shows("lost", text))
+        let lost =
+            left > indeterminate && self.indeterminate.iter().all(|view| view.f() != "drain");
+        lost.then(|| drain.finding("lost", text))
     }
 
     fn tasks(&self) -> Vec<Task<'a>> {
         let mut tasks = Vec::new();
         let mut left = 0;
-        for (value, views) in &self.entered {
-            let taken = self.taken.get(value).map_or(0, Vec::len);
+        for (value, views) in &self.enqueued {
+            let dequeued = self.dequeued.get(value).map_or(0, Vec::len);
             // An indeterminate enqueue whose value was never dequeued is treated as not having
             // happened.
             for (i, view) in
-                views.iter().filter(|view| taken > 0 || view.status == Status::Ok).enumerate()
+                views.iter().filter(|view| dequeued > 0 || view.status == Status::Ok).enumerate()
             {
                 let task = Task::new(view, vec![Step::Enqueue((*value).clone())]);
-                tasks.push(Task { leaves: self.leaves(value), ..task });
-                left += usize::from(i >= taken);
+                tasks.push(Task { dequeue_interval: self.dequeue_window(value), ..task });
+                left += usize::from(i >= dequeued);
             }
         }
-        for (value, views) in &self.taken {
+        for (value, views) in &self.dequeued {
             tasks.extend(
                 views
                     .iter()
@@ -186,8 +205,8 @@ impl<'a> Queue<'a> {
         let times = |view: &'_ &'a View<'a>| {
             std::iter::repeat_n(*view, if view.f() == "drain" { left } else { 1 })
         };
-        let blind = self.blind.iter().flat_map(times).take(left);
-        tasks.extend(blind.map(|view| Task::new(view, vec![Step::Dequeue(None)])));
+        let indeterminate = self.indeterminate.iter().flat_map(times).take(left);
+        tasks.extend(indeterminate.map(|view| Task::new(view, vec![Step::Dequeue(None)])));
         tasks
     }
 }

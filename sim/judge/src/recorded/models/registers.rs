@@ -5,7 +5,7 @@
 //! Options select between two conventions. A failed compare-and-set is either ignored or means that
 //! the value differed. A nil read either means that the value is absent or matches any value.
 
-use crate::account::possible;
+use crate::account::legal_results;
 use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status};
 use crate::judgement::{Failure, first_failure};
@@ -14,7 +14,7 @@ use crate::recorded::options::Model;
 use crate::recorded::picture::tame;
 use crate::recorded::precedence::program_order;
 use crate::recorded::view::{Case, NO_ORDER, Outcome, View};
-use crate::ways::{Found, search};
+use crate::ways::{SearchResult, search};
 
 /// Checks the operations on one object.
 pub(super) fn check(
@@ -32,20 +32,20 @@ pub(super) fn check(
     let part = Part { key: None, init, ops };
     let order = program_order(case, views);
     let reached = match search(&part, &order, budget) {
-        Found::Order(_) => return Ok(()),
-        Found::Budget => {
-            outcome.spent = true;
+        SearchResult::Order(_) => return Ok(()),
+        SearchResult::BudgetExhausted => {
+            outcome.budget_exhausted = true;
             return Ok(());
         }
-        Found::None { reached } => reached,
+        SearchResult::None { reached } => reached,
     };
     let (op, at) = first_failure(&part, &order, reached, &mut case.options.budget.clone());
     let failure = Failure { part: 0, op, at };
     if outcome.findings.iter().any(|known| known.at < failure.at) {
         return Ok(());
     }
-    let possible = possible(&part, &order, &failure);
-    let possible: Vec<String> = possible.iter().map(|answer| tame(answer, 60)).collect();
+    let possible = legal_results(&part, &order, &failure);
+    let possible: Vec<String> = possible.iter().map(|result| tame(result, 60)).collect();
     let failing = &views[failure.op];
     let text = match (failing.f(), possible.as_slice()) {
         ("acquire", _) => "the lock was held for the entire operation".to_string(),
@@ -54,7 +54,7 @@ pub(super) fn check(
         (_, [one]) => format!("expected: {one}"),
         (_, many) => format!("expected one of: {}", many.join(" | ")),
     };
-    outcome.add(failing.shows("", text));
+    outcome.add(failing.finding("", text));
     Ok(())
 }
 
@@ -68,7 +68,7 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
         _ => "get, put, append, delete, cas, read, write, range",
     };
     if !known.split(", ").any(|f| f == view.f()) {
-        return view.alien(known);
+        return view.unsupported_op(known);
     }
     let log = case.model == Model::Log;
     let action = match view.f() {
@@ -81,14 +81,14 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
         "delete" => Action::Write(Datum::Absent),
         "append" => Action::Append(view.input.clone(), None),
         "cas" => {
-            let (old, new) =
-                pair(view.input).ok_or_else(|| view.op.wrong("a cas must take [old new]"))?;
+            let (old, new) = pair(view.input)
+                .ok_or_else(|| view.op.invalid_op_error("a cas must take [old new]"))?;
             let compared = view.status == Status::Fail && case.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));
-            let op = view.asks(Action::Cas(old.clone(), new.clone(), Some(done)));
+            let op = view.to_op(Action::Cas(old.clone(), new.clone(), Some(done)));
             return Ok(if compared { Op { status: Status::Ok, ..op } } else { op });
         }
         f => Action::Cas(Datum::Bool(f == "release"), Datum::Bool(f == "acquire"), Some(true)),
     };
-    Ok(view.asks(action))
+    Ok(view.to_op(action))
 }

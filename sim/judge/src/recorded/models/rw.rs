@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::txn::{self, FAN, Step};
+use super::txn::{self, MAX_FAN_OUT, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::cycle::{Edge, Kind};
@@ -44,24 +44,26 @@ pub(super) fn check(
         });
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
-            if let Some(odd) = own(case, by, steps, keys.entry(steps[0].key).or_default()) {
-                let key = brief(odd.key);
-                let value = brief(odd.value);
+            if let Some(inconsistent) =
+                record_steps(case, by, steps, keys.entry(steps[0].key).or_default())
+            {
+                let key = brief(inconsistent.key);
+                let value = brief(inconsistent.value);
                 let text = format!(
                     "key {key}: the transaction read {value}, which contradicts its own operations"
                 );
-                outcome.add(Finding { others: vec![view.n], ..view.shows("internal", text) });
+                outcome.add(Finding { others: vec![view.n], ..view.finding("internal", text) });
             }
         }
     }
     let mut nodes = views.len();
     let mut edges = Vec::new();
     let mut timed = Vec::new();
-    let happened = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
+    let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
         let init = case.init(Some(name));
         let times = |(value, version): (&&Datum, &Version<'_>)| {
-            version.writers.iter().filter(happened).count() + usize::from(*value == init)
+            version.writers.iter().filter(not_failed).count() + usize::from(*value == init)
         };
         if key.iter().map(times).any(|times| times > 1) {
             outcome.unknown = true;
@@ -84,10 +86,15 @@ pub(super) fn check(
 
 /// Records one transaction's micro-operations on one key. Returns the first internally inconsistent
 /// read, if any.
-fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) -> Option<Step<'a>> {
+fn record_steps<'a>(
+    case: &Case<'_>,
+    by: usize,
+    steps: &[MicroOp<'a>],
+    key: &mut Key<'a>,
+) -> Option<MicroOp<'a>> {
     let last = steps.iter().rposition(|step| step.writes);
     let mut wrote = false;
-    let mut odd = None;
+    let mut inconsistent = None;
     let mut known: Option<&Datum> = None;
     for (i, step) in steps.iter().enumerate() {
         let before = known.replace(step.value);
@@ -100,10 +107,10 @@ fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) ->
             version.readers.push(by);
             version.next.extend(last.map(|last| (by, steps[last].value)));
         } else if before != known {
-            odd = odd.or(Some(*step));
+            inconsistent = inconsistent.or(Some(*step));
         }
     }
-    odd
+    inconsistent
 }
 
 /// Adds the dependency edges of a key whose initial value is `init`. Returns each installed value
@@ -115,27 +122,27 @@ fn link<'a>(
     (nodes, edges): (&mut usize, &mut Vec<Edge<'a>>),
     outcome: &mut Outcome,
 ) -> Vec<(usize, &'a Datum)> {
-    let happened = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
+    let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     let mut edge =
         |kind, (from, x), (to, y)| edges.push(Edge { from, to, kind, about: [name, x, y] });
     let mut written = Vec::new();
     for (&value, version) in key.iter().filter(|(value, _)| **value != init) {
-        let mut wrong = |anomaly, reader: usize, by: usize, why: &str| {
+        let mut report = |anomaly, reader: usize, by: usize, why: &str| {
             let text = format!("key {}: the transaction read {}, {why}", brief(name), brief(value));
             outcome
-                .add(Finding { others: vec![views[by].n], ..views[reader].shows(anomaly, text) });
+                .add(Finding { others: vec![views[by].n], ..views[reader].finding(anomaly, text) });
         };
-        let writer = version.writers.iter().find(happened).or(version.writers.first());
+        let writer = version.writers.iter().find(not_failed).or(version.writers.first());
         let by = match (writer, version.readers.first()) {
             (Some((by, true)), None) if views[*by].status == Status::Ok => *by,
             (_, None) => continue,
             (Some(&(by, last)), Some(&reader)) => {
                 if views[by].status == Status::Fail {
-                    wrong("G1a", reader, by, "which a failed transaction wrote");
+                    report("G1a", reader, by, "which a failed transaction wrote");
                 } else if version.readers.contains(&by) {
-                    wrong("internal", by, by, "before writing it");
+                    report("internal", by, by, "before writing it");
                 } else if !last {
-                    wrong("G1b", reader, by, "which its writer later overwrote");
+                    report("G1b", reader, by, "which its writer later overwrote");
                 }
                 if views[by].status == Status::Fail || !last {
                     continue;
@@ -155,13 +162,17 @@ fn link<'a>(
         version.next.iter().for_each(|next| edge(Kind::Ww, (by, value), *next));
         for reader in &version.readers {
             edge(Kind::Wr, (by, value), (*reader, value));
-            version.next.iter().take(FAN).for_each(|next| edge(Kind::Rw, (*reader, value), *next));
+            version
+                .next
+                .iter()
+                .take(MAX_FAN_OUT)
+                .for_each(|next| edge(Kind::Rw, (*reader, value), *next));
         }
     }
     let Some((&init, first)) = key.get_key_value(init) else { return written };
     written.sort_unstable();
     for reader in &first.readers {
-        written.iter().take(FAN).for_each(|next| edge(Kind::Rw, (*reader, init), *next));
+        written.iter().take(MAX_FAN_OUT).for_each(|next| edge(Kind::Rw, (*reader, init), *next));
     }
     written
 }
@@ -194,7 +205,8 @@ fn link_by_real_time<'a>(
         while let Some(i) = by_last_call.pop_if(|i| spans[*i].1 > first_end) {
             later.insert((spans[i].0, i));
         }
-        let mut next = later.iter().map(|(_, i)| *i).filter(|i| written[*i].1 != x).take(FAN);
+        let mut next =
+            later.iter().map(|(_, i)| *i).filter(|i| written[*i].1 != x).take(MAX_FAN_OUT);
         let Some(first) = next.next() else { continue };
         // A value that follows `first` is reached through it.
         for i in next.filter(|i| spans[*i].1 < spans[first].0).chain([first]) {

@@ -18,9 +18,9 @@ use crate::recorded::order::{self, Step, Task};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
 /// An index of the adds and reads of one set.
-struct Facts<'a> {
+struct SetIndex<'a> {
     /// When each element's first add was invoked.
-    asked: BTreeMap<&'a Datum, i64>,
+    first_add: BTreeMap<&'a Datum, i64>,
     /// When each element became known, and through which operation, earliest first.
     known: Vec<(i64, usize, &'a Datum)>,
     /// When the last read that returned each element completed.
@@ -28,16 +28,16 @@ struct Facts<'a> {
     reads: Vec<(&'a View<'a>, BTreeSet<&'a Datum>)>,
 }
 
-fn facts<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<Facts<'a>, String> {
-    let mut asked = BTreeMap::new();
+fn index_set<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<SetIndex<'a>, String> {
+    let mut first_add = BTreeMap::new();
     let mut known: BTreeMap<&Datum, (i64, usize)> = BTreeMap::new();
     let mut last_read: BTreeMap<&Datum, i64> = BTreeMap::new();
     let mut reads = Vec::new();
     for view in views {
-        let told = match (view.f(), view.output) {
+        let elements = match (view.f(), view.output) {
             ("add" | "broadcast", _) if view.status == Status::Fail => continue,
             ("add" | "broadcast", _) => {
-                asked.entry(view.input).or_insert(view.op.call);
+                first_add.entry(view.input).or_insert(view.op.call);
                 std::slice::from_ref(view.input)
             }
             ("read", None) => continue,
@@ -50,10 +50,12 @@ fn facts<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<Facts<'a>, String
                 }
                 items(found)
             }
-            ("read", _) => return Err(view.op.wrong("a set read must return a collection")),
-            _ => return view.alien("add, read"),
+            ("read", _) => {
+                return Err(view.op.invalid_op_error("a set read must return a collection"));
+            }
+            _ => return view.unsupported_op("add, read"),
         };
-        for element in told {
+        for element in elements {
             let since = known.entry(element).or_insert((view.end(), view.n));
             *since = (view.end(), view.n).min(*since);
         }
@@ -61,7 +63,7 @@ fn facts<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<Facts<'a>, String
     let mut known: Vec<_> =
         known.into_iter().map(|(element, (at, by))| (at, by, element)).collect();
     known.sort();
-    Ok(Facts { asked, known, last_read, reads })
+    Ok(SetIndex { first_add, known, last_read, reads })
 }
 
 /// Checks the history of one set.
@@ -71,32 +73,38 @@ pub(super) fn check(
     budget: &mut u64,
     outcome: &mut Outcome,
 ) -> Result<(), String> {
-    let linear = case.options.consistency == Some(Consistency::Linearizable);
-    let Facts { asked, known, last_read, reads } = facts(case, views)?;
+    let linearizable = case.options.consistency == Some(Consistency::Linearizable);
+    let SetIndex { first_add, known, last_read, reads } = index_set(case, views)?;
     let before = outcome.findings.len();
     for (i, (view, found)) in reads.iter().enumerate() {
-        if let Some(odd) = found.iter().find(|e| asked.get(**e).is_none_or(|at| *at > view.end())) {
-            outcome
-                .add(view.shows("unexpected", format!("{} was read but never added", brief(odd))));
+        if let Some(unexpected) =
+            found.iter().find(|e| first_add.get(**e).is_none_or(|at| *at > view.end()))
+        {
+            outcome.add(
+                view.finding(
+                    "unexpected",
+                    format!("{} was read but never added", brief(unexpected)),
+                ),
+            );
         }
         let mut seen = BTreeSet::new();
         let listed = view.output.map_or(&[][..], items);
         if listed.len() > found.len()
             && let Some(twice) = listed.iter().find(|element| !seen.insert(*element))
         {
-            outcome.add(view.shows("duplicate", format!("{} was read twice", brief(twice))));
+            outcome.add(view.finding("duplicate", format!("{} was read twice", brief(twice))));
         }
-        let due = known.iter().take_while(|(at, ..)| *at < view.op.call);
-        let mut missing = due.filter(|(.., element)| !found.contains(element));
+        let expected = known.iter().take_while(|(at, ..)| *at < view.op.call);
+        let mut missing = expected.filter(|(.., element)| !found.contains(element));
         let Some((_, by, element)) = missing.clone().next() else { continue };
         let gone =
             |(.., element): &&(i64, usize, &Datum)| last_read.get(element) < Some(&view.op.call);
-        if linear {
+        if linearizable {
             let text = format!(
                 "stale read: {} was added before this read but is missing from it",
                 brief(element)
             );
-            outcome.add(Finding { others: vec![*by], ..view.shows("stale", text) });
+            outcome.add(Finding { others: vec![*by], ..view.finding("stale", text) });
         } else if let Some((_, by, element)) =
             (i + 1 == reads.len()).then(|| missing.find(gone)).flatten()
         {
@@ -106,14 +114,18 @@ pub(super) fn check(
                 "{} was in the set but is missing from the last read{more}",
                 brief(element)
             );
-            outcome.add(Finding { others: vec![*by], lasts: false, ..view.shows("lost", text) });
+            outcome.add(Finding {
+                others: vec![*by],
+                is_permanent: false,
+                ..view.finding("lost", text)
+            });
         } else {
             outcome.remark("stale reads, which `--consistency linearizable` forbids");
         }
     }
     if reads.is_empty() {
         outcome.remark("sets that were never read");
-    } else if linear && outcome.findings.len() == before {
+    } else if linearizable && outcome.findings.len() == before {
         order::check(tasks(views, &reads), (&BTreeMap::new(), &Datum::Absent), budget, outcome);
     }
     Ok(())

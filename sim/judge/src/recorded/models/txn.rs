@@ -15,37 +15,37 @@ use crate::recorded::view::{Case, Finding, Outcome, View};
 
 /// The maximum number of a key's unordered writers that get an edge from a reader that saw none of
 /// them.
-pub(super) const FAN: usize = 32;
+pub(super) const MAX_FAN_OUT: usize = 32;
 /// The note for a skipped key.
 pub(super) const REPEATED: &str = "keys skipped because the same value was written to them twice";
 /// The maximum number of a cycle's edges to report.
-const TOLD: usize = 24;
+const MAX_REPORTED_EDGES: usize = 24;
 
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy)]
-pub(super) struct Step<'a> {
+pub(super) struct MicroOp<'a> {
     pub writes: bool,
     pub key: &'a Datum,
     pub value: &'a Datum,
 }
 
 /// Returns a transaction's micro-operations, or only its writes if it has no response.
-pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<Step<'a>>, String> {
+pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<MicroOp<'a>>, String> {
     let wrong = || {
-        view.op.wrong(&format!(
+        view.op.invalid_op_error(&format!(
             "micro-operations must be [:r key value] or [:{} key value]",
             writing[0]
         ))
     };
-    let answer = view.output.filter(|output| **output != Datum::Absent);
-    let Datum::List(all) = answer.unwrap_or(view.input) else { return Err(wrong()) };
+    let response = view.output.filter(|output| **output != Datum::Absent);
+    let Datum::List(all) = response.unwrap_or(view.input) else { return Err(wrong()) };
     let mut steps = Vec::new();
     for step in all {
         let [f, key, value] = items(step) else { return Err(wrong()) };
         match word(f) {
-            Some("r" | "read") if answer.is_none() => {}
-            Some("r" | "read") => steps.push(Step { writes: false, key, value }),
-            Some(f) if writing.contains(&f) => steps.push(Step { writes: true, key, value }),
+            Some("r" | "read") if response.is_none() => {}
+            Some("r" | "read") => steps.push(MicroOp { writes: false, key, value }),
+            Some(f) if writing.contains(&f) => steps.push(MicroOp { writes: true, key, value }),
             _ => return Err(wrong()),
         }
     }
@@ -58,7 +58,7 @@ pub(super) fn level(case: &Case<'_>) -> Consistency {
 }
 
 /// Describes which properties are checked and which are not.
-pub(super) fn promise(case: &Case<'_>) -> String {
+pub(super) fn describe_checks(case: &Case<'_>) -> String {
     let (checked, not) = match level(case) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
         Consistency::SnapshotIsolation => ("snapshot isolation (all but G2)", Some("real time")),
@@ -95,13 +95,13 @@ pub(super) fn lost_update(
     let other = first.op.name();
     let text =
         format!("key {key}: this transaction and op {other} both read {value} and both updated it");
-    let finding = Finding { others: vec![first.n], ..second.shows("lost-update", text) };
+    let finding = Finding { others: vec![first.n], ..second.finding("lost-update", text) };
     (level != Consistency::ReadCommitted).then_some(finding)
 }
 
 /// Adds an edge from each transaction to those invoked after it completed, omitting transitive
 /// edges.
-fn real_time(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
+fn add_real_time_edges(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
     let happened = views.iter().enumerate().filter(|(_, view)| view.status != Status::Fail);
     let mut events: Vec<(i64, usize)> =
         happened.flat_map(|(i, view)| [(view.op.call, i), (view.end(), i)]).collect();
@@ -112,7 +112,7 @@ fn real_time(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
     for (at, to) in events.into_iter().filter(|(at, _)| *at != i64::MAX) {
         if at == views[to].op.call {
             let about = [&Datum::Absent; 3];
-            let some = latest.iter().rev().take(8 * FAN);
+            let some = latest.iter().rev().take(8 * MAX_FAN_OUT);
             edges.extend(some.map(|from| Edge { from: *from, to, kind: Kind::Rt, about }));
         } else {
             let covered = latest.partition_point(|from| views[*from].end() < views[to].op.call);
@@ -146,7 +146,7 @@ pub(super) fn cycles<'a>(
     outcome: &mut Outcome,
 ) {
     if level(case) == Consistency::Linearizable {
-        real_time(views, &mut edges);
+        add_real_time_edges(views, &mut edges);
     }
     let name = |node: usize| {
         views
@@ -154,7 +154,7 @@ pub(super) fn cycles<'a>(
             .map_or("an unknown writer".to_string(), |view| format!("op {}", view.op.name()))
     };
     let wrote = if case.model == Model::ListAppend { "appended" } else { "wrote" };
-    let told = |edge: &Edge<'_>| {
+    let describe_edge = |edge: &Edge<'_>| {
         let a = name(edge.from);
         let b = name(edge.to);
         let [key, x, y] = edge.about.map(brief);
@@ -179,12 +179,15 @@ pub(super) fn cycles<'a>(
         let members = || cycle.iter().filter_map(|edge| views.get(edge.from));
         let Some(last) = members().max_by_key(|view| view.ret) else { continue };
         let head = format!("a cycle of {} transactions, each before the next", cycle.len());
-        let mut finding =
-            Finding { others: members().map(|view| view.n).collect(), ..last.shows(anomaly, head) };
-        finding.lines.extend(cycle.iter().take(TOLD).map(told));
-        finding
-            .lines
-            .extend((cycle.len() > TOLD).then(|| format!("and {} more", cycle.len() - TOLD)));
+        let mut finding = Finding {
+            others: members().map(|view| view.n).collect(),
+            ..last.finding(anomaly, head)
+        };
+        finding.lines.extend(cycle.iter().take(MAX_REPORTED_EDGES).map(describe_edge));
+        finding.lines.extend(
+            (cycle.len() > MAX_REPORTED_EDGES)
+                .then(|| format!("and {} more", cycle.len() - MAX_REPORTED_EDGES)),
+        );
         outcome.add(finding);
     }
 }

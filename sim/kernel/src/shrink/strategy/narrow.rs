@@ -3,7 +3,7 @@
 //! number shows the reader that its exact value does not matter; one that stays precise shows that
 //! it does.
 
-use super::Work;
+use super::ShrinkState;
 use seed::Time;
 use seed::plan::{Fired, Plan, When, simpler};
 
@@ -14,54 +14,54 @@ const STEPS: [Time; 7] =
 const HALVINGS: usize = 8;
 
 /// Returns the rounded forms of a time, coarsest first.
-fn rounder(ns: Time) -> impl Iterator<Item = Time> {
+fn roundings(ns: Time) -> impl Iterator<Item = Time> {
     let to = move |step: Time| (ns.saturating_add(step / 2) / step) * step;
     STEPS.into_iter().map(to).filter(move |r| *r > 0).take_while(move |r| *r != ns)
 }
 
 /// Moves a fault to another time, and clears its recorded trigger, which no longer applies.
-fn moved(line: &mut Fired, at: Time) {
-    line.at = at;
-    line.trigger.clear();
+fn reschedule(fault: &mut Fired, at: Time) {
+    fault.at = at;
+    fault.trigger.clear();
 }
 
-impl Work<'_> {
-    pub(super) fn narrow(&mut self) -> bool {
-        let mut improved = self.sooner();
+impl ShrinkState<'_> {
+    pub(super) fn simplify_values(&mut self) -> bool {
+        let mut improved = self.shift_earlier();
         for i in 0..self.plan().exact.len() {
-            improved |= self.fewer_hosts(i);
-            improved |= self.fewer_survivors(i);
-            improved |= self.shorter(i);
-            improved |= self.parameters(i);
-            improved |= self.rounded(i);
+            improved |= self.drop_hosts(i);
+            improved |= self.drop_survivors(i);
+            improved |= self.shorten_fault(i);
+            improved |= self.simplify_params(i);
+            improved |= self.round_time(i);
         }
         if let Some(load) = self.plan().load {
             let plan = self.plan();
-            let plans = rounder(load).map(|ns| Plan { load: Some(ns), ..plan.clone() });
-            improved |= self.first(plans.collect()).is_some();
+            let plans = roundings(load).map(|ns| Plan { load: Some(ns), ..plan.clone() });
+            improved |= self.adopt_first_failing(plans.collect()).is_some();
         }
         improved
     }
 
     /// Rounds the time of a fault or, if an event triggers it, the delay after that event.
-    fn rounded(&mut self, i: usize) -> bool {
-        let values = |line: &Fired| match line.when {
+    fn round_time(&mut self, i: usize) -> bool {
+        let values = |fault: &Fired| match fault.when {
             Some(When::Event { after, .. }) if after > 0 => {
-                std::iter::once(0).chain(rounder(after)).collect()
+                std::iter::once(0).chain(roundings(after)).collect()
             }
             Some(_) => Vec::new(),
-            None => rounder(line.at).collect(),
+            None => roundings(fault.at).collect(),
         };
-        let put = |line: &mut Fired, ns| match &mut line.when {
+        let put = |fault: &mut Fired, ns| match &mut fault.when {
             Some(When::Event { after, .. }) => *after = ns,
-            _ => moved(line, ns),
+            _ => reschedule(fault, ns),
         };
-        self.changed(i, values, put)
+        self.try_values(i, values, put)
     }
 
     /// Tries each candidate value for fault `i`, and adopts the first with which the plan still
     /// fails.
-    fn changed<T>(
+    fn try_values<T>(
         &mut self,
         i: usize,
         values: impl Fn(&Fired) -> Vec<T>,
@@ -74,46 +74,47 @@ impl Work<'_> {
             plan
         };
         let plans: Vec<Plan> = values(&plan.exact[i]).into_iter().map(with).collect();
-        !self.spent && self.first(plans).is_some()
+        !self.out_of_budget && self.adopt_first_failing(plans).is_some()
     }
 
     /// Moves all faults with a fixed time earlier, to shorten the wait before the first one.
-    fn sooner(&mut self) -> bool {
+    fn shift_earlier(&mut self) -> bool {
         self.repeat(HALVINGS, |work| {
             let plan = work.plan();
-            let timed = |line: &&Fired| line.when.is_none();
-            let first = plan.exact.iter().filter(timed).map(|line| line.at).min();
+            let timed = |fault: &&Fired| fault.when.is_none();
+            let first = plan.exact.iter().filter(timed).map(|fault| fault.at).min();
             let Some(first) = first else { return false };
             let start = work.best.virtual_ns.saturating_sub(work.best.load).min(first);
             let plans = [8, 6, 4, 2].map(|n| {
                 let mut plan = plan.clone();
                 let by = (first - start) / 8 * n;
-                let timed = plan.exact.iter_mut().filter(|line| line.when.is_none());
-                timed.for_each(|line| moved(line, line.at - by));
+                let timed = plan.exact.iter_mut().filter(|fault| fault.when.is_none());
+                timed.for_each(|fault| reschedule(fault, fault.at - by));
                 (by >= STEPS[2]).then_some(plan)
             });
-            !work.spent && work.first(plans.into_iter().flatten().collect()).is_some()
+            !work.out_of_budget
+                && work.adopt_first_failing(plans.into_iter().flatten().collect()).is_some()
         })
     }
 
-    fn fewer_hosts(&mut self, i: usize) -> bool {
-        let without = |line: &Fired| {
-            let leave = |n: usize| {
-                let mut hosts = line.hosts.clone();
+    fn drop_hosts(&mut self, i: usize) -> bool {
+        let without = |fault: &Fired| {
+            let omit = |n: usize| {
+                let mut hosts = fault.hosts.clone();
                 hosts.remove(n);
                 hosts
             };
-            (0..line.hosts.len()).map(leave).collect()
+            (0..fault.hosts.len()).map(omit).collect()
         };
         self.repeat(usize::MAX, |work| {
             work.plan().exact[i].hosts.len() > 1
-                && work.changed(i, without, |line, hosts| line.hosts = hosts)
+                && work.try_values(i, without, |fault, hosts| fault.hosts = hosts)
         })
     }
 
     /// Removes entries from the list of data that survives a power loss. An unlisted file loses all
     /// of its unsynced data, so most files need no entry.
-    fn fewer_survivors(&mut self, i: usize) -> bool {
+    fn drop_survivors(&mut self, i: usize) -> bool {
         self.repeat(usize::MAX, |work| {
             let survivors = &work.plan().exact[i].survivors;
             let flat: Vec<_> =
@@ -122,7 +123,7 @@ impl Work<'_> {
                 return false;
             }
             // First try removing all entries, then each one in turn.
-            let leave = |gone: Option<usize>| {
+            let omit = |gone: Option<usize>| {
                 let mut left: Vec<(String, Vec<_>)> = Vec::new();
                 for (n, (host, s)) in flat.iter().enumerate() {
                     if gone.is_none_or(|gone| gone == n) {
@@ -136,30 +137,30 @@ impl Work<'_> {
                 left
             };
             let all = std::iter::once(None).chain((0..flat.len()).map(Some));
-            let lists: Vec<_> = all.map(leave).collect();
-            work.changed(i, |_| lists.clone(), |line, list| line.survivors = list)
+            let lists: Vec<_> = all.map(omit).collect();
+            work.try_values(i, |_| lists.clone(), |fault, list| fault.survivors = list)
         })
     }
 
-    fn shorter(&mut self, i: usize) -> bool {
-        let lasts = |line: &mut Fired, ns| line.lasts = ns;
-        let halves = |line: &Fired| match line.lasts {
+    fn shorten_fault(&mut self, i: usize) -> bool {
+        let lasts = |fault: &mut Fired, ns| fault.lasts = ns;
+        let halves = |fault: &Fired| match fault.lasts {
             0..=1_000_000 => Vec::new(),
             ns => vec![ns / 8, ns / 2, ns / 4 * 3],
         };
-        let halved = self.repeat(HALVINGS, |work| work.changed(i, halves, lasts));
-        self.changed(i, |line| rounder(line.lasts).collect(), lasts) || halved
+        let halved = self.repeat(HALVINGS, |work| work.try_values(i, halves, lasts));
+        self.try_values(i, |fault| roundings(fault.lasts).collect(), lasts) || halved
     }
 
-    fn parameters(&mut self, i: usize) -> bool {
+    fn simplify_params(&mut self, i: usize) -> bool {
         let mut improved = false;
         let keys: Vec<String> = self.plan().exact[i].params.keys().cloned().collect();
         for key in keys {
-            let values = |line: &Fired| simpler(&line.params[&key]);
-            let put = |line: &mut Fired, value| {
-                line.params.insert(key.clone(), value);
+            let values = |fault: &Fired| simpler(&fault.params[&key]);
+            let put = |fault: &mut Fired, value| {
+                fault.params.insert(key.clone(), value);
             };
-            improved |= self.repeat(HALVINGS, |work| work.changed(i, values, put));
+            improved |= self.repeat(HALVINGS, |work| work.try_values(i, values, put));
         }
         improved
     }
@@ -171,10 +172,10 @@ mod tests {
 
     #[test]
     fn roundings_are_coarsest_first_and_exclude_the_input() {
-        let all: Vec<Time> = rounder(1_234_567_890).collect();
+        let all: Vec<Time> = roundings(1_234_567_890).collect();
         assert_eq!(all[0], 1_000_000_000);
         assert_eq!(all[1], 1_200_000_000);
         assert_eq!(all.last(), Some(&1_234_568_000));
-        assert_eq!(rounder(2_000_000_000).count(), 0);
+        assert_eq!(roundings(2_000_000_000).count(), 0);
     }
 }

@@ -7,25 +7,25 @@ use proptest::prelude::*;
 use super::*;
 
 /// A predicate that decides whether a case fails, given the operations that it issues.
-type Fails<'a> = &'a dyn Fn(&Case, &BTreeSet<Op>) -> bool;
+type FailsFn<'a> = &'a dyn Fn(&Case, &BTreeSet<Op>) -> bool;
 
 /// A judge that evaluates a predicate instead of running a simulation, and counts its runs.
-struct Knows<'a> {
-    fails: Fails<'a>,
+struct FakeJudge<'a> {
+    fails: FailsFn<'a>,
     width: usize,
     runs: usize,
     budget: usize,
 }
 
-impl<'a> Knows<'a> {
-    fn new(fails: Fails<'a>, width: usize) -> Knows<'a> {
-        Knows { fails, width, runs: 0, budget: 100_000 }
+impl<'a> FakeJudge<'a> {
+    fn new(fails: FailsFn<'a>, width: usize) -> FakeJudge<'a> {
+        FakeJudge { fails, width, runs: 0, budget: 100_000 }
     }
 
-    fn seen(&self, case: &Case) -> Option<Seen> {
-        let asks = |op: &Op| !case.plan.mask.skips(op.0, op.1);
-        let asked: BTreeSet<Op> = (0..200).map(|op| (op % 7, op)).filter(asks).collect();
-        (self.fails)(case, &asked).then(|| Seen {
+    fn evaluate(&self, case: &Case) -> Option<FailingCase> {
+        let is_issued = |op: &Op| !case.plan.mask.skips(op.0, op.1);
+        let asked: BTreeSet<Op> = (0..200).map(|op| (op % 7, op)).filter(is_issued).collect();
+        (self.fails)(case, &asked).then(|| FailingCase {
             case: case.clone(),
             asked,
             load: case.plan.load.unwrap_or(1_000_000_000),
@@ -35,21 +35,21 @@ impl<'a> Knows<'a> {
     }
 
     /// Shrinks a plan that consists of these faults.
-    fn shrinks(&mut self, exact: Vec<Fired>) -> Seen {
+    fn shrink_faults(&mut self, exact: Vec<Fired>) -> FailingCase {
         let plan = Plan { exact, ..Plan::default() };
-        let start = self.seen(&Case { plan, weave: 0 }).expect("the original fails");
+        let start = self.evaluate(&Case { plan, weave: 0 }).expect("the original fails");
         shrink(start, self)
     }
 }
 
-impl Judge for Knows<'_> {
+impl Judge for FakeJudge<'_> {
     fn width(&self) -> usize {
         self.width
     }
 
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<Seen>>> {
+    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>> {
         self.runs += cases.len();
-        (self.runs <= self.budget).then(|| cases.iter().map(|case| self.seen(case)).collect())
+        (self.runs <= self.budget).then(|| cases.iter().map(|case| self.evaluate(case)).collect())
     }
 
     /// Returns a trigger for each fault whose recorded trigger has not been cleared.
@@ -63,10 +63,10 @@ impl Judge for Knows<'_> {
         lines.filter_map(|(i, line)| Some((i, event(line)?))).collect()
     }
 
-    fn improved(&mut self, _: &'static str, _: &Seen) {}
+    fn improved(&mut self, _: &'static str, _: &FailingCase) {}
 }
 
-fn line(n: u64) -> Fired {
+fn crash_fault(n: u64) -> Fired {
     Fired {
         kind: "crash".into(),
         hosts: vec!["n1".into(), "n2".into()],
@@ -78,13 +78,13 @@ fn line(n: u64) -> Fired {
 }
 
 /// Returns the id (`origin.0`) of each fault in a case.
-fn lines(case: &Case) -> Vec<u64> {
+fn fault_ids(case: &Case) -> Vec<u64> {
     case.plan.exact.iter().map(|line| line.origin.0).collect()
 }
 
 /// Whether a case contains all of these fault ids.
-fn has(case: &Case, all: &BTreeSet<u64>) -> bool {
-    all.is_subset(&lines(case).into_iter().collect())
+fn has_faults(case: &Case, all: &BTreeSet<u64>) -> bool {
+    all.is_subset(&fault_ids(case).into_iter().collect())
 }
 
 proptest! {
@@ -95,9 +95,9 @@ proptest! {
         width in 1usize..5,
     ) {
         let needed = chosen.iter().map(|op| (op % 7, *op)).collect::<BTreeSet<Op>>();
-        let fails = |case: &Case, asked: &BTreeSet<Op>| has(case, &needs) && needed.is_subset(asked);
-        let [a, b] = [1, width].map(|n| Knows::new(&fails, n).shrinks((0..30).map(line).collect()));
-        prop_assert_eq!(lines(&a.case), needs.iter().copied().collect::<Vec<_>>());
+        let fails = |case: &Case, asked: &BTreeSet<Op>| has_faults(case, &needs) && needed.is_subset(asked);
+        let [a, b] = [1, width].map(|n| FakeJudge::new(&fails, n).shrink_faults((0..30).map(crash_fault).collect()));
+        prop_assert_eq!(fault_ids(&a.case), needs.iter().copied().collect::<Vec<_>>());
         prop_assert_eq!(&a.asked, &needed);
         prop_assert_eq!(&a.case.plan.exact, &b.case.plan.exact);
         prop_assert_eq!(&a.case.plan.mask, &b.case.plan.mask);
@@ -108,10 +108,10 @@ proptest! {
     fn result_still_fails_for_any_budget(budget in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);
-        let fails = |case: &Case, asked: &BTreeSet<Op>| has(case, &needs) && ops.is_subset(asked);
-        let mut judge = Knows { budget, ..Knows::new(&fails, 2) };
-        let best = judge.shrinks((0..30).map(line).collect());
-        prop_assert!(judge.seen(&best.case).is_some());
+        let fails = |case: &Case, asked: &BTreeSet<Op>| has_faults(case, &needs) && ops.is_subset(asked);
+        let mut judge = FakeJudge { budget, ..FakeJudge::new(&fails, 2) };
+        let best = judge.shrink_faults((0..30).map(crash_fault).collect());
+        prop_assert!(judge.evaluate(&best.case).is_some());
     }
 }
 
@@ -124,7 +124,7 @@ fn event_triggers_are_tried_before_times_are_rounded() {
         _ => false,
     };
     let trigger = "synced #3 + 1.234 ms (on n2)".to_string();
-    let best = Knows::new(&fails, 2).shrinks(vec![Fired { trigger, ..line(0) }]);
+    let best = FakeJudge::new(&fails, 2).shrink_faults(vec![Fired { trigger, ..crash_fault(0) }]);
     let word = "synced".to_string();
     let on = Some("n2".to_string());
     let when = When::Event { word, on, nth: 3, after: 0 };
@@ -140,9 +140,9 @@ fn shrinking_escapes_a_local_minimum_under_another_interleaving() {
     let needs = BTreeSet::from([1, 5, 7]);
     // Fault 9 is also necessary, except under interleaving 3.
     let fails = |case: &Case, _: &BTreeSet<Op>| {
-        has(case, &needs) && (case.weave == 3 || lines(case).contains(&9))
+        has_faults(case, &needs) && (case.weave == 3 || fault_ids(case).contains(&9))
     };
-    let best = Knows::new(&fails, 1).shrinks((0..30).map(line).collect());
-    assert_eq!((lines(&best.case), best.asked.len()), (vec![1, 5, 7], 0));
+    let best = FakeJudge::new(&fails, 1).shrink_faults((0..30).map(crash_fault).collect());
+    assert_eq!((fault_ids(&best.case), best.asked.len()), (vec![1, 5, 7], 0));
     assert_eq!(best.case.weave, 3);
 }

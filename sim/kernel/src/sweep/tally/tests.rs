@@ -29,18 +29,18 @@ fn run(seed: u64, verdict: &str, class: Option<&str>, ms: f64) -> Value {
 fn results_are_aggregated() {
     let mut tally = Tally::default();
     add(&mut tally, &run(0, "pass", None, 5.0));
-    assert!((tally.upper_bound().unwrap() - 0.95).abs() < 1e-9);
+    assert!((tally.failure_rate_bound().unwrap() - 0.95).abs() < 1e-9);
     add(&mut tally, &run(1, "fail", Some("liveness"), 9.0));
     add(&mut tally, &run(2, "not_shown", None, 7.0));
-    assert_eq!((tally.seeds, tally.failed, tally.upper_bound()), (3, 1, None));
-    assert_eq!(tally.failures[0].what, "liveness");
-    assert_eq!(tally.unshown, [0, 1, 2]);
-    assert_eq!(tally.sometimes["leader_changed"], Reached { count: 3, seeds: 2 });
+    assert_eq!((tally.seeds, tally.failed, tally.failure_rate_bound()), (3, 1, None));
+    assert_eq!(tally.failures[0].class, "liveness");
+    assert_eq!(tally.not_shown, [0, 1, 2]);
+    assert_eq!(tally.sometimes["leader_changed"], ReachCounts { count: 3, seeds: 2 });
     assert_eq!(tally.faults["crash"], [6, 3, 27]);
-    let spread = tally.measure("no_leader_max").unwrap();
-    assert_eq!((spread.p50, spread.max, spread.unit, spread.seeds), (7.0, 9.0, "ms", 3));
-    assert_eq!(spread.seeds_nonzero, None);
-    assert_eq!(worst(tally.codes()), exit::LIVENESS);
+    let summary = tally.metric("no_leader_max").unwrap();
+    assert_eq!((summary.p50, summary.max, summary.unit, summary.seeds), (7.0, 9.0, "ms", 3));
+    assert_eq!(summary.seeds_nonzero, None);
+    assert_eq!(worst(tally.failure_exit_codes()), exit::LIVENESS);
 }
 
 #[test]
@@ -53,8 +53,8 @@ fn branch_totals_count_towards_their_seed() {
     });
     let mut tally = Tally::default();
     add(&mut tally, &line);
-    assert_eq!(tally.sometimes["leader_changed"], Reached { count: 10, seeds: 1 });
-    assert_eq!(tally.sometimes["lag"], Reached { count: 1, seeds: 1 });
+    assert_eq!(tally.sometimes["leader_changed"], ReachCounts { count: 10, seeds: 1 });
+    assert_eq!(tally.sometimes["lag"], ReachCounts { count: 1, seeds: 1 });
     assert_eq!(tally.faults["crash"], [8, 6, 13]);
     assert_eq!(tally.faults["stop"], [1, 1, 1]);
 }
@@ -65,28 +65,28 @@ fn unknown_seeds_are_tolerated_up_to_the_limit() {
     let mut tally = Tally::default();
     (0..99).for_each(|seed| add(&mut tally, &run(seed, "pass", None, 1.0)));
     add(&mut tally, &undecided(99));
-    assert_eq!((tally.unknown.seeds, tally.failed, tally.undecided_too_often()), (1, 0, false));
-    let bound = tally.upper_bound().unwrap();
-    let fewer = 1.0 - 0.05f64.powf(1.0 / 99.0);
-    assert!((bound - fewer).abs() < 1e-12, "an unknown seed does not lower the bound");
+    assert_eq!((tally.unknown.seeds, tally.failed, tally.too_many_unknown()), (1, 0, false));
+    let bound = tally.failure_rate_bound().unwrap();
+    let bound_of_99 = 1.0 - 0.05f64.powf(1.0 / 99.0);
+    assert!((bound - bound_of_99).abs() < 1e-12, "an unknown seed does not lower the bound");
     add(&mut tally, &undecided(100));
-    assert!(tally.undecided_too_often());
+    assert!(tally.too_many_unknown());
     tally.tolerance.unknown_max = Ratio(20_000);
-    assert!(!tally.undecided_too_often());
+    assert!(!tally.too_many_unknown());
     add(&mut tally, &json!({"seed": 101, "verdict": "unknown", "digest": ""}));
     assert_eq!((tally.unknown.seeds, tally.failed), (2, 1), "a seed that did not run is a failure");
 }
 
 #[test]
 fn vacuous_seeds_are_not_passes_and_are_tolerated_up_to_the_limit() {
-    let starved = |seed| json!({"seed": seed, "verdict": "vacuous", "digest": "ab"});
+    let vacuous = |seed| json!({"seed": seed, "verdict": "vacuous", "digest": "ab"});
     let mut tally = Tally::default();
-    add(&mut tally, &starved(0));
-    assert!(tally.starved_too_often(), "no seed has tested anything");
+    add(&mut tally, &vacuous(0));
+    assert!(tally.too_many_vacuous(), "no seed has tested anything");
     (1..5).for_each(|seed| add(&mut tally, &run(seed, "pass", None, 1.0)));
-    assert_eq!((tally.passed(), tally.failed, tally.starved_too_often()), (4, 0, false));
-    add(&mut tally, &starved(5));
-    assert!(tally.starved_too_often());
+    assert_eq!((tally.passed(), tally.failed, tally.too_many_vacuous()), (4, 0, false));
+    add(&mut tally, &vacuous(5));
+    assert!(tally.too_many_vacuous());
 }
 
 #[test]
@@ -98,7 +98,10 @@ fn one_seed_with_a_mistake_in_the_test_fails_a_large_sweep() {
         &mut tally,
         &json!({"seed": 999, "verdict": "unknown", "digest": "ab", "mistake": mistake}),
     );
-    assert_eq!((worst(tally.codes()), tally.mistake.as_deref()), (exit::VACUOUS, Some("not JSON")));
+    assert_eq!(
+        (worst(tally.failure_exit_codes()), tally.mistake.as_deref()),
+        (exit::VACUOUS, Some("not JSON"))
+    );
 }
 
 #[test]
@@ -114,9 +117,9 @@ fn flaky_and_died_seeds_have_distinct_exit_codes() {
                 "violations": [{"check": "again", "at_ns": 0, "hosts": [], "text": "two digests"}],
             }),
         );
-        assert_eq!(tally.codes().collect::<Vec<_>>(), [expected]);
+        assert_eq!(tally.failure_exit_codes().collect::<Vec<_>>(), [expected]);
         assert_eq!(tally.failures[0].text.as_deref(), Some("two digests"));
-        assert_eq!(tally.again, 1);
+        assert_eq!(tally.reruns, 1);
     }
 }
 
@@ -132,6 +135,6 @@ fn count_metric_reports_its_nonzero_seeds() {
             }),
         );
     }
-    let spread = tally.measure("needless_elections").unwrap();
-    assert_eq!((spread.seeds_nonzero, spread.seeds, spread.max), (Some(2), 4, 3.0));
+    let summary = tally.metric("needless_elections").unwrap();
+    assert_eq!((summary.seeds_nonzero, summary.seeds, summary.max), (Some(2), 4, 3.0));
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpEnd};
 use kernel::json;
-use kernel::observe::Seen;
+use kernel::observe::RunActivity;
 
 /// An event's sequence number and virtual time.
 type Moment = (u64, Time);
@@ -31,7 +31,7 @@ struct Op {
     key: String,
     /// The value that was written or read.
     value: Option<u64>,
-    expects: Option<u64>,
+    expected_version: Option<u64>,
     call: Moment,
     end: Option<(Moment, OpEnd)>,
 }
@@ -40,7 +40,7 @@ struct Op {
 #[derive(Default)]
 pub struct History {
     now: Moment,
-    dark: Moment,
+    final_fault_at: Moment,
     /// Pending operations by (client, operation number), each with the reads that it has produced
     /// so far.
     open: BTreeMap<(u64, u64), (Op, Vec<Op>)>,
@@ -53,12 +53,12 @@ pub struct History {
 impl History {
     /// Records client operations, faults and the start of the final fault. Other events are
     /// ignored.
-    pub fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
-        let Seen::Event { event, .. } = seen else { return };
+    pub fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+        let RunActivity::Event { event, .. } = seen else { return };
         self.now = (self.now.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
         match event.downcast_ref() {
-            Some(KernelEvent::Phase { name: "blackout" }) => self.dark = self.now,
+            Some(KernelEvent::Phase { name: "blackout" }) => self.final_fault_at = self.now,
             Some(KernelEvent::Fault { kind, text }) => {
                 let line = format!(
                     ":process :nemesis, :type :info, :f :{kind}, :value {}",
@@ -76,12 +76,21 @@ impl History {
                 let value = Some(*value).filter(|_| *kind != "delete");
                 let key = key.clone();
                 let call = self.now;
-                let asked =
-                    Op { client: *client, kind, key, value, expects: None, call, end: None };
-                self.open.entry((*client, *op)).or_insert((asked, Vec::new()));
+                let invoked = Op {
+                    client: *client,
+                    kind,
+                    key,
+                    value,
+                    expected_version: None,
+                    call,
+                    end: None,
+                };
+                self.open.entry((*client, *op)).or_insert((invoked, Vec::new()));
             }
             ClientEvent::Expects { client, op, version } => {
-                self.open.entry((*client, *op)).and_modify(|(op, _)| op.expects = Some(*version));
+                self.open
+                    .entry((*client, *op))
+                    .and_modify(|(op, _)| op.expected_version = Some(*version));
             }
             ClientEvent::Read { client, op, key, found } => {
                 let Some(call) = self.open.get(&(*client, *op)).map(|(op, _)| op.call) else {
@@ -91,7 +100,7 @@ impl History {
                 self.open.entry((*client, *op)).and_modify(|(_, reads)| reads.push(read));
             }
             ClientEvent::ReadBack { client, key, found } => {
-                let read = self.read(*client, key, *found, self.dark);
+                let read = self.read(*client, key, *found, self.final_fault_at);
                 self.done.push(Op { end: Some((self.now, OpEnd::Ok)), ..read });
             }
             ClientEvent::Returned { client, op, end, version, .. } => {
@@ -110,15 +119,23 @@ impl History {
     fn read(&mut self, client: u64, key: &str, found: Option<(u64, u64)>, call: Moment) -> Op {
         self.versions.extend(found.map(|(version, value)| ((key.to_string(), version), value)));
         let value = found.map(|(_, value)| value);
-        Op { client, kind: "get", key: key.to_string(), value, expects: None, call, end: None }
+        Op {
+            client,
+            kind: "get",
+            key: key.to_string(),
+            value,
+            expected_version: None,
+            call,
+            end: None,
+        }
     }
 
     /// Returns an operation's Jepsen `:f`, and its `:value` at invocation and at completion.
-    fn said(&self, op: &Op) -> (&'static str, [String; 2]) {
+    fn function_and_values(&self, op: &Op) -> (&'static str, [String; 2]) {
         let edn =
             |value: Option<u64>| value.map_or("nil".to_string(), |n| n.cast_signed().to_string());
         let value = edn(op.value);
-        let old = op.expects.and_then(|version| match version {
+        let old = op.expected_version.and_then(|version| match version {
             0 => Some(None),
             version => self.versions.get(&(op.key.clone(), version)).map(|old| Some(*old)),
         });
@@ -146,7 +163,7 @@ impl History {
         let mut lines = std::mem::take(&mut self.faults);
         for (moment, ends, i) in events {
             let op = &self.done[i];
-            let (free, had) = idle.entry(op.client).or_default();
+            let (free, used) = idle.entry(op.client).or_default();
             let kind = match end(op).1 {
                 _ if !ends => "invoke",
                 OpEnd::Ok => "ok",
@@ -155,13 +172,13 @@ impl History {
             };
             if !ends {
                 processes[i] = free.pop_first().unwrap_or_else(|| {
-                    *had += 1;
-                    op.client + (*had - 1) * clients
+                    *used += 1;
+                    op.client + (*used - 1) * clients
                 });
             } else if kind != "info" {
                 free.insert(processes[i]);
             }
-            let (f, values) = self.said(op);
+            let (f, values) = self.function_and_values(op);
             let process = processes[i];
             let value = &values[usize::from(kind == "ok")];
             lines.push((

@@ -14,34 +14,34 @@ use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
-use kernel::observe::{Actor, Cause, Observer, Seen, Step};
+use kernel::observe::{Actor, Cause, Observer, RunActivity, Step};
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
 use super::spans::{Kind, Span, faults};
-use crate::run::page::fired;
+use crate::run::text::fault_cells;
 use kernel::error::Error;
 
 /// The pid of the pseudo-process for phases, faults and violations. Hosts have the following pids.
-const STORM: usize = 1;
+const SIMULATOR_PID: usize = 1;
 
 /// A pid, and the name of a track in that process.
 type Track = (usize, &'static str);
 
 fn pid(host: usize) -> usize {
-    STORM + 1 + host
+    SIMULATOR_PID + 1 + host
 }
 
-fn track(by: Actor) -> Track {
-    (pid(by.host), by.thread.unwrap_or("host"))
+fn track(actor: Actor) -> Track {
+    (pid(actor.host), actor.thread.unwrap_or("host"))
 }
 
 fn micros(ns: Time) -> f64 {
     ns as f64 / 1e3
 }
 
-fn cause(by: Actor) -> String {
-    match by.cause {
+fn cause(actor: Actor) -> String {
+    match actor.cause {
         Cause::Frame(frame) => format!("message {frame}"),
         Cause::Timer => "timer".into(),
         Cause::Other => "other".into(),
@@ -138,7 +138,7 @@ impl<'a> TraceEvent<'a> {
 }
 
 /// A streaming writer of a Perfetto trace file.
-pub struct Perfetto {
+pub struct PerfettoWriter {
     path: PathBuf,
     /// The output file, or the first write error.
     file: io::Result<BufWriter<File>>,
@@ -146,15 +146,15 @@ pub struct Perfetto {
     hosts: Vec<String>,
     tids: BTreeMap<Track, usize>,
     /// The (sender, receiver, class) of each in-flight message, by message id.
-    under_way: BTreeMap<u64, (usize, usize, &'static str)>,
+    in_flight: BTreeMap<u64, (usize, usize, &'static str)>,
 }
 
-impl Perfetto {
+impl PerfettoWriter {
     /// Creates the trace file.
-    pub fn create(path: &Path) -> Result<Perfetto, Error> {
+    pub fn create(path: &Path) -> Result<PerfettoWriter, Error> {
         let file = Ok(BufWriter::new(File::create(path).map_err(|e| Error::io(path, &e))?));
-        let (hosts, tids, under_way) = Default::default();
-        Ok(Perfetto { path: path.into(), file, events: 0, hosts, tids, under_way })
+        let (hosts, tids, in_flight) = Default::default();
+        Ok(PerfettoWriter { path: path.into(), file, events: 0, hosts, tids, in_flight })
     }
 
     fn write(&mut self, event: &TraceEvent<'_>) {
@@ -173,10 +173,10 @@ impl Perfetto {
     fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: TraceEvent<'_>) {
         // Tids start after the pids, because Perfetto treats a thread whose tid equals a pid as
         // that process's main thread.
-        let fresh = pid(self.hosts.len()) + self.tids.len();
+        let next_tid = pid(self.hosts.len()) + self.tids.len();
         let pid = track.0;
-        let tid = *self.tids.entry(track).or_insert(fresh);
-        if tid == fresh {
+        let tid = *self.tids.entry(track).or_insert(next_tid);
+        if tid == next_tid {
             self.write(&TraceEvent::metadata("thread_name", pid, Some(tid), track.1));
         }
         event.ph = "X";
@@ -205,7 +205,7 @@ impl Perfetto {
     }
 
     pub(super) fn span(&mut self, span: &Span) {
-        let pid = pid(span.by.host);
+        let pid = pid(span.actor.host);
         let time = (span.from_ns, span.to_ns);
         let end = Some(span.end).filter(|end| !end.is_empty());
         let mut event = TraceEvent {
@@ -216,7 +216,7 @@ impl Perfetto {
         };
         match span.kind {
             Kind::Role => self.slice((pid, "role"), time, event),
-            Kind::Work => self.slice(track(span.by), time, event),
+            Kind::Work => self.slice(track(span.actor), time, event),
             Kind::Operation => {
                 event.name = "operation";
                 event.args = Some(Args::Span { end, text: Some(&span.name) });
@@ -232,7 +232,7 @@ impl Perfetto {
             Step::Lost(why) => ("lost", "lost messages", Some(why)),
             Step::Held | Step::Damaged | Step::Arrived => return,
         };
-        let Some((from, to, class)) = self.under_way.remove(&frame) else { return };
+        let Some((from, to, class)) = self.in_flight.remove(&frame) else { return };
         let name = format!("{verb} {class}");
         let args = Args::Delivery { from: self.hosts[from].clone(), message: frame, why };
         let event = TraceEvent {
@@ -245,13 +245,13 @@ impl Perfetto {
 
     pub(super) fn finish(mut self, outcome: &Outcome) -> Result<(), Error> {
         for (fault, to_ns) in faults(outcome) {
-            let args = Args::Fault { hosts: fault.hosts.join(","), text: fired(fault).pop() };
+            let args = Args::Fault { hosts: fault.hosts.join(","), text: fault_cells(fault).pop() };
             let event = TraceEvent::new("plan", &fault.kind, args);
-            self.overlapping(STORM, (fault.at, to_ns), event);
+            self.overlapping(SIMULATOR_PID, (fault.at, to_ns), event);
         }
         for v in &outcome.violations {
             let event = TraceEvent::new("violation", &v.check, Args::Text { text: &v.text });
-            self.slice((STORM, "violations"), (v.at_ns, v.at_ns), event);
+            self.slice((SIMULATOR_PID, "violations"), (v.at_ns, v.at_ns), event);
         }
         let ended =
             self.file.and_then(|mut file| writeln!(file, "\n]").and_then(|()| file.flush()));
@@ -259,35 +259,39 @@ impl Perfetto {
     }
 }
 
-impl Observer for Perfetto {
+impl Observer for PerfettoWriter {
     fn begin(&mut self, hosts: &[&str], _: usize) {
         self.hosts = hosts.iter().map(|name| name.to_string()).collect();
-        for (pid, name) in (STORM..).zip(["simulator"].iter().chain(hosts)) {
+        for (pid, name) in (SIMULATOR_PID..).zip(["simulator"].iter().chain(hosts)) {
             self.write(&TraceEvent::metadata("process_name", pid, None, name));
         }
     }
 
-    fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
+    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         match *seen {
-            Seen::Event { by, event } => {
-                let track = if event.source() == "phase" { (STORM, "phases") } else { track(by) };
-                let args = Args::Event { cause: cause(by), text: event.text() };
+            RunActivity::Event { by: actor, event } => {
+                let track = if event.source() == "phase" {
+                    (SIMULATOR_PID, "phases")
+                } else {
+                    track(actor)
+                };
+                let args = Args::Event { cause: cause(actor), text: event.text() };
                 let event = TraceEvent::new(event.source(), event.word(), args);
                 self.slice(track, (at_ns, at_ns), event);
             }
-            Seen::Sent { by, frame, to, class, bytes } => {
-                self.under_way.insert(frame, (by.host, to, class));
+            RunActivity::Sent { by: actor, frame, to, class, bytes } => {
+                self.in_flight.insert(frame, (actor.host, to, class));
                 let name = format!("send {class}");
                 let to = self.hosts[to].clone();
-                let args = Args::Sent { bytes, cause: cause(by), message: frame, to };
+                let args = Args::Sent { bytes, cause: cause(actor), message: frame, to };
                 let event = TraceEvent {
                     bind_id: Some(format!("{frame:#x}")),
                     flow_out: true,
                     ..TraceEvent::new("message", &name, args)
                 };
-                self.slice(track(by), (at_ns, at_ns), event);
+                self.slice(track(actor), (at_ns, at_ns), event);
             }
-            Seen::Frame { frame, step } => self.step(at_ns, frame, step),
+            RunActivity::Frame { frame, step } => self.step(at_ns, frame, step),
             _ => {}
         }
     }

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use host::Event;
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpEnd};
-use kernel::observe::{Actor, Busy, Seen};
+use kernel::observe::{Actor, Busy, RunActivity};
 use kernel::outcome::Outcome;
 use kernel::plan::Fired;
 
-use crate::run::idle::healed;
+use crate::run::idle::heal_time;
 
 /// The maximum number of open spans. Beyond it, a new operation's span is closed immediately.
 const OPEN_MAX: usize = 100_000;
@@ -47,7 +47,7 @@ impl Kind {
 #[derive(Clone, Debug)]
 pub struct Span {
     pub kind: Kind,
-    pub by: Actor,
+    pub actor: Actor,
     pub from_ns: Time,
     pub to_ns: Time,
     pub name: String,
@@ -68,15 +68,15 @@ pub struct Spans {
 
 /// Returns whether an event is fully represented by a span, so that it need not be recorded
 /// separately.
-pub fn tells_all_of(seen: &Seen<'_>) -> bool {
-    let Seen::Event { event, .. } = *seen else { return false };
-    let of_client = (event as &dyn Any).downcast_ref();
-    matches!(of_client, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
+pub fn is_covered_by_span(seen: &RunActivity<'_>) -> bool {
+    let RunActivity::Event { event, .. } = *seen else { return false };
+    let client_event = (event as &dyn Any).downcast_ref();
+    matches!(client_event, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
 }
 
 /// Returns the faults that fired, each with the time at which it ended.
 pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
-    let last_ns = healed(outcome).unwrap_or(outcome.virtual_ns);
+    let last_ns = heal_time(outcome).unwrap_or(outcome.virtual_ns);
     outcome.fired.iter().filter(|fault| !fault.hosts.is_empty()).map(move |fault| {
         let due_ns = if fault.lasts == 0 { last_ns } else { fault.at.saturating_add(fault.lasts) };
         (fault, due_ns.min(last_ns).max(fault.at))
@@ -84,27 +84,27 @@ pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
 }
 
 impl Spans {
-    pub fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
+    pub fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         match *seen {
-            Seen::Event { by, event } => {
+            RunActivity::Event { by, event } => {
                 let any: &dyn Any = event;
                 if let Some(event) = any.downcast_ref() {
-                    self.of_kernel(at_ns, by, event);
+                    self.on_kernel_event(at_ns, by, event);
                 } else if let Some(event) = any.downcast_ref() {
-                    self.of_client(at_ns, by, event);
+                    self.on_client_event(at_ns, by, event);
                 } else if let Some(role) = event.role() {
                     let term = term(&format!("{event:?}")).map(|term| format!(", term {term}"));
                     let name = role.word.to_string() + &term.unwrap_or_default();
                     self.begin(at_ns, by, (Kind::Role, 0), name);
                 }
             }
-            Seen::Began { by, ticket, what: Busy::Work(kind) } => {
+            RunActivity::Began { by, ticket, what: Busy::Work(kind) } => {
                 self.begin(at_ns, by, (Kind::Work, ticket), kind.into());
             }
-            Seen::Began { by, ticket, what: Busy::Sync(class) } => {
+            RunActivity::Began { by, ticket, what: Busy::Sync(class) } => {
                 self.begin(at_ns, by, (Kind::Sync, ticket), format!("fsync {class}"));
             }
-            Seen::Ended { host, ticket } => {
+            RunActivity::Ended { host, ticket } => {
                 self.end(at_ns, (host, Kind::Work, ticket), "");
                 self.end(at_ns, (host, Kind::Sync, ticket), "");
             }
@@ -112,7 +112,7 @@ impl Spans {
         }
     }
 
-    fn of_kernel(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
+    fn on_kernel_event(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
         let mut begin = |kind, name: &str| self.begin(at_ns, by, (kind, 0), name.into());
         match event {
             KernelEvent::Booted { .. } => begin(Kind::Role, "up"),
@@ -131,15 +131,15 @@ impl Spans {
             }
             _ if event.role().is_some() => {
                 begin(Kind::Role, &format!("down, {}", event.word().replace('_', " ")));
-                let of_process = (by.host, Kind::Operation, 0)..=(by.host, Kind::Sync, u64::MAX);
-                let keys: Vec<Key> = self.open.range(of_process).map(|(key, _)| *key).collect();
+                let process_spans = (by.host, Kind::Operation, 0)..=(by.host, Kind::Sync, u64::MAX);
+                let keys: Vec<Key> = self.open.range(process_spans).map(|(key, _)| *key).collect();
                 keys.into_iter().for_each(|key| self.end(at_ns, key, "interrupted"));
             }
             _ => {}
         }
     }
 
-    fn of_client(&mut self, at_ns: Time, by: Actor, event: &ClientEvent) {
+    fn on_client_event(&mut self, at_ns: Time, by: Actor, event: &ClientEvent) {
         match event {
             ClientEvent::Invoked { op, .. } => {
                 self.begin(at_ns, by, (Kind::Operation, *op), event.text());
@@ -165,11 +165,12 @@ impl Spans {
 
     /// Starts a span, and ends the open span with the same key. Does nothing if that span has the
     /// same name.
-    fn begin(&mut self, at_ns: Time, by: Actor, (kind, which): (Kind, u64), name: String) {
-        let key = (by.host, kind, which);
+    fn begin(&mut self, at_ns: Time, by: Actor, (kind, id): (Kind, u64), name: String) {
+        let key = (by.host, kind, id);
         if self.open.get(&key).is_none_or(|open| open.name != name) {
             self.end(at_ns, key, "");
-            self.open.insert(key, Span { kind, by, from_ns: at_ns, to_ns: at_ns, name, end: "" });
+            self.open
+                .insert(key, Span { kind, actor: by, from_ns: at_ns, to_ns: at_ns, name, end: "" });
         }
     }
 
@@ -210,19 +211,19 @@ mod tests {
     fn crash_interrupts_the_hosts_fsyncs_but_not_its_disk_stall() {
         let mut spans = Spans::default();
         let on = |host| Actor { host, ..Actor::default() };
-        spans.see(1, &Seen::Event { by: on(0), event: &KernelEvent::DiskStalled });
+        spans.see(1, &RunActivity::Event { by: on(0), event: &KernelEvent::DiskStalled });
         for host in [0, 1] {
-            spans.see(2, &Seen::Began { by: on(host), ticket: 7, what: Busy::Sync("wal") });
+            spans.see(2, &RunActivity::Began { by: on(host), ticket: 7, what: Busy::Sync("wal") });
         }
-        spans.see(3, &Seen::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } });
+        spans.see(3, &RunActivity::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } });
         spans.end_all(9);
-        let told: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.end)).collect();
+        let actual: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.end)).collect();
         let want = [
             ("fsync wal", 3, "interrupted"),
             ("down, crashed", 9, ""),
             ("disk stalled", 9, ""),
             ("fsync wal", 9, "unfinished"),
         ];
-        assert_eq!(told, want);
+        assert_eq!(actual, want);
     }
 }

@@ -20,7 +20,7 @@ const PROBE_EVERY_NS: Time = 9_999_991;
 /// the same limit as for a host task.
 const BUSY_PROBES_MAX: u32 = 10;
 /// The number of probes between two cleanups of madsim's task list.
-const PROBES_PER_SWEEP: Time = 100;
+const PROBES_PER_CLEANUP: Time = 100;
 
 /// Sets a timer every [`PROBE_EVERY_NS`], and counts those that find madsim busy.
 pub(super) struct SpinDetector {
@@ -34,7 +34,7 @@ struct Probe {
     clock: MadsimClock,
     deadline: Time,
     busy_in_a_row: Arc<AtomicU32>,
-    then: Waker,
+    waker: Waker,
 }
 
 impl Wake for Probe {
@@ -44,7 +44,7 @@ impl Wake for Probe {
         } else {
             self.busy_in_a_row.fetch_add(1, Ordering::Relaxed);
         }
-        self.then.wake_by_ref();
+        self.waker.wake_by_ref();
     }
 }
 
@@ -55,12 +55,12 @@ impl SpinDetector {
 
     /// If the pending probe has fired, sets the next one, which wakes `waker`. Returns the
     /// description of a livelock if there is one.
-    pub fn probe(&mut self, now: Time, then: &Waker, handle: &Handle) -> Option<String> {
+    pub fn probe(&mut self, now: Time, waker: &Waker, handle: &Handle) -> Option<String> {
         if now < self.deadline {
             return None;
         }
         let number = now / PROBE_EVERY_NS + 1;
-        if number.is_multiple_of(PROBES_PER_SWEEP) {
+        if number.is_multiple_of(PROBES_PER_CLEANUP) {
             // madsim remembers every finished task until the tasks are counted.
             handle.metrics().num_tasks();
         }
@@ -69,7 +69,7 @@ impl SpinDetector {
             clock: self.clock.clone(),
             deadline: self.deadline,
             busy_in_a_row: self.busy_in_a_row.clone(),
-            then: then.clone(),
+            waker: waker.clone(),
         };
         self.clock.wake_at(self.deadline, &Waker::from(Arc::new(probe)));
         (self.busy_in_a_row.load(Ordering::Relaxed) >= BUSY_PROBES_MAX).then(|| {

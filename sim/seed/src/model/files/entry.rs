@@ -6,7 +6,7 @@ pub type FileNo = u64;
 
 /// A directory operation, with the information needed to undo it.
 #[derive(Clone, Debug)]
-pub(super) enum Entry {
+pub(super) enum JournalEntry {
     Create {
         path: String,
     },
@@ -28,21 +28,25 @@ pub(super) enum Entry {
     },
 }
 
-impl Entry {
+impl JournalEntry {
     /// The file that this operation left without a name.
     pub(super) fn detached(&self) -> Option<FileNo> {
         match self {
-            Entry::Create { .. } => None,
-            Entry::Rename { replaced, .. } | Entry::RenameAll { replaced, .. } => *replaced,
-            Entry::Remove { file, .. } => Some(*file),
+            JournalEntry::Create { .. } => None,
+            JournalEntry::Rename { replaced, .. } | JournalEntry::RenameAll { replaced, .. } => {
+                *replaced
+            }
+            JournalEntry::Remove { file, .. } => Some(*file),
         }
     }
 
     pub(super) fn touches(&self, name: &str) -> bool {
         match self {
-            Entry::Create { path } | Entry::Remove { path, .. } => path == name,
-            Entry::Rename { from, to, .. } => from == name || to == name,
-            Entry::RenameAll { from, to, .. } => name.starts_with(from) || name.starts_with(to),
+            JournalEntry::Create { path } | JournalEntry::Remove { path, .. } => path == name,
+            JournalEntry::Rename { from, to, .. } => from == name || to == name,
+            JournalEntry::RenameAll { from, to, .. } => {
+                name.starts_with(from) || name.starts_with(to)
+            }
         }
     }
 }

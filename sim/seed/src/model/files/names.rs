@@ -7,8 +7,8 @@
 
 use std::io::{self, ErrorKind};
 
-use super::entry::Entry;
-use super::{Files, error, missing};
+use super::entry::JournalEntry;
+use super::{Files, error, not_found_message};
 
 impl Files {
     /// Renames a file, replacing any file called `to`. If both names end in `/`, renames every name
@@ -21,23 +21,23 @@ impl Files {
             return self.rename_all(from, to);
         }
         let Some(&file) = self.names.get(from) else {
-            return error(ErrorKind::NotFound, missing(from));
+            return error(ErrorKind::NotFound, not_found_message(from));
         };
         if from == to {
             return Ok(());
         }
         self.names.remove(from);
         let replaced = self.names.insert(to.into(), file);
-        self.journal.push(Entry::Rename { from: from.into(), to: to.into(), replaced });
+        self.journal.push(JournalEntry::Rename { from: from.into(), to: to.into(), replaced });
         if let Some(replaced) = replaced {
-            self.unname(replaced);
+            self.mark_unlinked(replaced);
         }
         Ok(())
     }
 
     fn rename_all(&mut self, from: &str, to: &str) -> io::Result<()> {
         if self.list(from).is_empty() {
-            return error(ErrorKind::NotFound, missing(from));
+            return error(ErrorKind::NotFound, not_found_message(from));
         }
         if from == to {
             return Ok(());
@@ -53,9 +53,9 @@ impl Files {
         }
         let replaced = self.names.remove(to);
         self.move_names(from, to);
-        self.journal.push(Entry::RenameAll { from: from.into(), to: to.into(), replaced });
+        self.journal.push(JournalEntry::RenameAll { from: from.into(), to: to.into(), replaced });
         if let Some(replaced) = replaced {
-            self.unname(replaced);
+            self.mark_unlinked(replaced);
         }
         Ok(())
     }
@@ -72,17 +72,17 @@ impl Files {
         self.journal_first += self.journal.len() as u64;
         for entry in std::mem::take(&mut self.journal).into_iter().skip(kept).rev() {
             match entry {
-                Entry::RenameAll { from, to, replaced } => {
+                JournalEntry::RenameAll { from, to, replaced } => {
                     self.move_names(&to, &from);
                     self.names.extend(replaced.map(|replaced| (to, replaced)));
                 }
-                Entry::Create { path } => {
+                JournalEntry::Create { path } => {
                     self.names.remove(&path);
                 }
-                Entry::Remove { path, file } => {
+                JournalEntry::Remove { path, file } => {
                     self.names.insert(path, file);
                 }
-                Entry::Rename { from, to, replaced } => {
+                JournalEntry::Rename { from, to, replaced } => {
                     let file =
                         self.names.remove(&to).expect("a renamed file is under its new name");
                     self.names.insert(from, file);
@@ -91,10 +91,10 @@ impl Files {
             }
         }
         for inode in self.inodes.values_mut() {
-            inode.named = false;
+            inode.is_linked = false;
         }
         for file in self.names.values() {
-            self.inodes.get_mut(file).expect("every directory entry has an inode").named = true;
+            self.inodes.get_mut(file).expect("every directory entry has an inode").is_linked = true;
         }
     }
 }

@@ -22,40 +22,45 @@ pub struct Tear<'a> {
 
 /// The damage that became visible in one file when its cached pages were dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Emerged {
+pub(crate) struct RevealedDamage {
     pub damaged: bool,
-    pub forgot: bool,
+    pub lost_silently: bool,
     /// The plan entries that caused the damage, excluding failed fsyncs, which were reported to the
     /// node.
-    pub lines: Vec<usize>,
+    pub plan_entries: Vec<usize>,
 }
 
 /// A range whose contents differ from what was acknowledged as durable. `repaired_at` is the log
 /// position just after the change that overwrote it, if any. Until that change is durable, a power
 /// loss may bring the corruption back.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Harmed {
+pub(super) struct CorruptRange {
     pub from: u64,
     pub to: u64,
-    pub mended: Option<u64>,
+    pub repaired_at: Option<u64>,
 }
 
-impl Harmed {
+impl CorruptRange {
     /// Whether a change before `mark` has overwritten this range.
-    pub(super) fn mended_by(&self, mark: u64) -> bool {
-        self.mended.is_some_and(|mended| mended <= mark)
+    pub(super) fn is_repaired_by(&self, mark: u64) -> bool {
+        self.repaired_at.is_some_and(|repaired_at| repaired_at <= mark)
     }
 
     /// Splits this range so that its overlap with `from..to` counts as repaired at `mark`.
-    pub(super) fn parts(self, from: u64, to: u64, mark: u64) -> impl Iterator<Item = Harmed> {
-        let (a, b) = match self.mended {
+    pub(super) fn split_repaired(
+        self,
+        from: u64,
+        to: u64,
+        mark: u64,
+    ) -> impl Iterator<Item = CorruptRange> {
+        let (a, b) = match self.repaired_at {
             None => (self.from.max(from).min(self.to), self.to.min(to).max(self.from)),
             Some(_) => (self.to, self.to),
         };
         let parts = [
-            Harmed { to: a, ..self },
-            Harmed { from: a, to: b, mended: Some(mark) },
-            Harmed { from: a.max(b), ..self },
+            CorruptRange { to: a, ..self },
+            CorruptRange { from: a, to: b, repaired_at: Some(mark) },
+            CorruptRange { from: a.max(b), ..self },
         ];
         parts.into_iter().filter(|part| part.from < part.to)
     }

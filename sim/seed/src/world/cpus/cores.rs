@@ -8,9 +8,9 @@ use host::arm::{Done, Ticket};
 use host::unit::nanos;
 
 use crate::Time;
-use crate::model::share::Share;
+use crate::model::share::RoundRobin;
 use crate::profile::{Devices, Hardware};
-use crate::world::due::Due;
+use crate::world::scheduled_event::ScheduledEvent;
 use crate::world::scheduler::Scheduler;
 
 /// The number of low bits of a key that hold the thread id. The higher bits hold the host.
@@ -22,9 +22,9 @@ fn key(host: usize, thread: u32) -> u32 {
 
 /// The cores of one machine.
 struct Machine {
-    share: Share<u32>,
+    queue: RoundRobin<u32>,
     /// The time of the machine's next scheduled event.
-    armed: Option<Time>,
+    next_event_at: Option<Time>,
 }
 
 /// The cores of all hosts.
@@ -38,8 +38,8 @@ impl Cores {
     pub fn new(hardware: &Hardware, hosts: usize) -> Cores {
         let shared = hardware.processors == Devices::Shared;
         let machine = |_| Machine {
-            share: Share::new(hardware.cores as u32, nanos(hardware.quantum)),
-            armed: None,
+            queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
+            next_event_at: None,
         };
         Cores { machines: (0..if shared { 1 } else { hosts }).map(machine).collect(), shared }
     }
@@ -48,9 +48,9 @@ impl Cores {
         if self.shared { 0 } else { host }
     }
 
-    fn share(&mut self, host: usize) -> &mut Share<u32> {
+    fn queue(&mut self, host: usize) -> &mut RoundRobin<u32> {
         let machine = self.machine_of(host);
-        &mut self.machines[machine].share
+        &mut self.machines[machine].queue
     }
 
     /// Completes the work that the host's cores have finished by now, and schedules their next event.
@@ -59,22 +59,22 @@ impl Cores {
         let index = self.machine_of(host);
         let machine = &mut self.machines[index];
         let mut done = Vec::new();
-        machine.share.advance(now, &mut done);
+        machine.queue.advance(now, &mut done);
         for ticket in done {
             scheduler.complete(ticket, Ok(Done::Unit));
         }
-        if let Some(at) = machine.share.next()
-            && machine.armed.is_none_or(|armed| at < armed || armed <= now)
+        if let Some(at) = machine.queue.next()
+            && machine.next_event_at.is_none_or(|armed| at < armed || armed <= now)
         {
-            machine.armed = Some(at);
-            scheduler.schedule(at, Due::Cores(index));
+            machine.next_event_at = Some(at);
+            scheduler.schedule(at, ScheduledEvent::Cores(index));
         }
     }
 
     /// Like [`Cores::advance`], for use after a change that makes the scheduled event obsolete.
     pub fn rearm(&mut self, scheduler: &mut Scheduler, host: usize) {
         let machine = self.machine_of(host);
-        self.machines[machine].armed = None;
+        self.machines[machine].next_event_at = None;
         self.advance(scheduler, host);
     }
 
@@ -87,12 +87,12 @@ impl Cores {
         ticket: Ticket,
         demand_ns: u64,
     ) {
-        self.share(host).submit(scheduler.now(), key(host, thread), ticket, demand_ns);
+        self.queue(host).submit(scheduler.now(), key(host, thread), ticket, demand_ns);
         self.advance(scheduler, host);
     }
 
     pub fn cancel(&mut self, scheduler: &mut Scheduler, host: usize, thread: u32, ticket: Ticket) {
-        self.share(host).drop_job(scheduler.now(), key(host, thread), ticket);
+        self.queue(host).drop_job(scheduler.now(), key(host, thread), ticket);
         self.advance(scheduler, host);
     }
 
@@ -101,15 +101,15 @@ impl Cores {
         let key = key(host, thread);
         if self.shared {
             // A frozen thread stays frozen.
-            self.share(host).clear(now, key);
+            self.queue(host).clear(now, key);
         } else {
-            self.share(host).drop_keys(now, |other| other == key);
+            self.queue(host).drop_keys(now, |other| other == key);
         }
     }
 
     /// Drops all work of a host.
     pub fn cancel_host(&mut self, scheduler: &mut Scheduler, host: usize) {
-        self.share(host).drop_keys(scheduler.now(), |key| key >> THREAD_BITS == host as u32);
+        self.queue(host).drop_keys(scheduler.now(), |key| key >> THREAD_BITS == host as u32);
         if self.shared {
             self.advance(scheduler, host);
         }
@@ -119,10 +119,10 @@ impl Cores {
     pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
         if !self.shared {
-            return self.share(host).freeze(now);
+            return self.queue(host).freeze(now);
         }
         for thread in 0..threads {
-            self.share(host).freeze_key(now, key(host, thread));
+            self.queue(host).freeze_key(now, key(host, thread));
         }
         self.advance(scheduler, host);
     }
@@ -131,21 +131,21 @@ impl Cores {
     pub fn thaw(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
         if !self.shared {
-            return self.share(host).thaw(now);
+            return self.queue(host).thaw(now);
         }
         for thread in 0..threads {
-            self.share(host).thaw_key(now, key(host, thread));
+            self.queue(host).thaw_key(now, key(host, thread));
         }
         self.advance(scheduler, host);
     }
 
     pub fn set_speed(&mut self, scheduler: &mut Scheduler, host: usize, ppm: u32) {
-        self.share(host).set_speed(scheduler.now(), ppm);
+        self.queue(host).set_speed(scheduler.now(), ppm);
         self.rearm(scheduler, host);
     }
 
     #[cfg(test)]
     pub fn speed(&self, host: usize) -> u32 {
-        self.machines[self.machine_of(host)].share.speed()
+        self.machines[self.machine_of(host)].queue.speed()
     }
 }

@@ -19,9 +19,9 @@ use host::arm::{Done, Ticket};
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::due::Due;
 use super::env::Env;
-use super::scheduler::Waits;
+use super::scheduled_event::ScheduledEvent;
+use super::scheduler::WaitReason;
 use crate::Time;
 use crate::draw::mix;
 use crate::model::overlaps::Overlaps;
@@ -33,7 +33,7 @@ use thread::Thread;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Steal {
     /// The fraction of quanta that are stolen.
-    pub share: Ratio,
+    pub fraction: Ratio,
     pub quantum_ns: Time,
     /// The key of the fault's random streams.
     pub key: u64,
@@ -90,16 +90,16 @@ impl Cpus {
             return false;
         }
         if !stalls.is_empty()
-            && let Some(line) = stalls.latest_with(thread.name_hash())
+            && let Some(plan_entry) = stalls.latest_with(thread.name_hash())
         {
             if thread.enqueue(&mut env.scheduler, task) {
-                env.faults.add_effects(line, 1);
+                env.faults.add_effects(plan_entry, 1);
             }
             return false;
         }
         let runnable = |env: &Env| {
             let boot = env.hosts[host].boot();
-            Due::ThreadRunnable { host, boot, thread: id }
+            ScheduledEvent::ThreadRunnable { host, boot, thread: id }
         };
         if !steals.is_empty()
             && let Some(at) = stolen_until(env, steals, host, thread)
@@ -129,7 +129,7 @@ impl Cpus {
         }
         env.stats.count_work(work.kind);
         self.hold(env, host, thread);
-        let ticket = env.scheduler.request(host, Waits::Hold(thread));
+        let ticket = env.scheduler.request(host, WaitReason::Hold(thread));
         self.cores.submit(&mut env.scheduler, host, thread, ticket, demand_ns);
         ticket
     }
@@ -137,7 +137,7 @@ impl Cpus {
     /// Holds a thread, and no core, until the request is freed.
     pub fn submit_block(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
         self.hold(env, host, thread);
-        env.scheduler.request(host, Waits::Block(thread))
+        env.scheduler.request(host, WaitReason::Block(thread))
     }
 
     fn hold(&mut self, env: &Env, host: usize, id: u32) {
@@ -209,13 +209,13 @@ impl Cpus {
         self.cores.cancel_host(&mut env.scheduler, host);
     }
 
-    pub fn begin_steal(&mut self, env: &mut Env, host: usize, line: usize, steal: Steal) {
-        self.hosts[host].steals.put(line, steal);
+    pub fn begin_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize, steal: Steal) {
+        self.hosts[host].steals.put(plan_entry, steal);
         self.apply_steals(env, host);
     }
 
-    pub fn end_steal(&mut self, env: &mut Env, host: usize, line: usize) {
-        self.hosts[host].steals.take(line);
+    pub fn end_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
+        self.hosts[host].steals.take(plan_entry);
         self.apply_steals(env, host);
         if self.hosts[host].steals.is_empty() && !env.hosts[host].is_stopped() {
             for thread in &mut self.hosts[host].threads {
@@ -225,17 +225,17 @@ impl Cpus {
     }
 
     fn apply_steals(&mut self, env: &mut Env, host: usize) {
-        let stolen = self.hosts[host].steals.all().map(|steal| steal.share.0).max().unwrap_or(0);
+        let stolen = self.hosts[host].steals.all().map(|steal| steal.fraction.0).max().unwrap_or(0);
         self.cores.set_speed(&mut env.scheduler, host, 1_000_000_u32.saturating_sub(stolen));
     }
 
     /// Stops polling the tasks of the thread called `name`, in this boot and later ones.
-    pub fn stall_thread(&mut self, host: usize, line: usize, name: &str) {
-        self.hosts[host].stalls.put(line, xxh3_64(name.as_bytes()));
+    pub fn stall_thread(&mut self, host: usize, plan_entry: usize, name: &str) {
+        self.hosts[host].stalls.put(plan_entry, xxh3_64(name.as_bytes()));
     }
 
-    pub fn unstall_thread(&mut self, env: &mut Env, host: usize, line: usize) {
-        self.hosts[host].stalls.take(line);
+    pub fn unstall_thread(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
+        self.hosts[host].stalls.take(plan_entry);
         self.continue_process(env, host);
     }
 
@@ -252,5 +252,5 @@ fn stolen_until(env: &Env, steals: &Overlaps<Steal>, host: usize, thread: &Threa
     let quantum = env.now() / steal.quantum_ns;
     let owner = mix(steal.key, env.hosts.identity(host));
     let mut rng = env.draws.stream("steal", owner, mix(thread.name_hash(), quantum));
-    rng.chance(steal.share.0).then(|| (quantum + 1) * steal.quantum_ns)
+    rng.chance(steal.fraction.0).then(|| (quantum + 1) * steal.quantum_ns)
 }

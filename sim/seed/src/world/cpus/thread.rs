@@ -11,7 +11,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
-use crate::draw::{Weather, mix};
+use crate::draw::{Jitter, mix};
 use crate::ready::Runner;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;
@@ -26,7 +26,7 @@ pub(super) struct Thread {
     queue: Vec<u64>,
     /// When the thread last ran, or when its current wake-up completes.
     awake_at: Time,
-    jitter: Weather,
+    jitter: Jitter,
 }
 
 impl Thread {
@@ -74,7 +74,7 @@ impl Thread {
     pub fn wake_queue(&mut self, scheduler: &mut Scheduler) {
         for task in std::mem::take(&mut self.queue) {
             scheduler.task_mut(task).set_queued(false);
-            Runner::of(task).wake();
+            Runner::for_task(task).wake();
         }
     }
 
@@ -83,7 +83,7 @@ impl Thread {
         let Some((holder, _)) = self.holder else { return self.wake_queue(scheduler) };
         self.queue.retain(|task| *task != holder);
         if scheduler.task_mut(holder).set_queued(false) {
-            Runner::of(holder).wake();
+            Runner::for_task(holder).wake();
         }
     }
 

@@ -6,24 +6,24 @@
 //! end in any order. An effect (a dropped message, a failed write, a wrong clock reading) is
 //! attributed to the most recent fault on the resource.
 
-mod strikes;
+mod repeating;
+mod retry_hints;
 mod triggers;
-mod urges;
 
 use std::collections::BTreeMap;
 
-use super::due::EngineEvent;
+use super::scheduled_event::EngineEvent;
 use crate::Time;
 use crate::draw::Draws;
 use crate::model::overlaps::Overlaps;
 use crate::model::tolerance::{Budget, Tolerance};
-pub use strikes::Each;
-pub(crate) use strikes::Strike;
-use strikes::Strikes;
-pub(crate) use triggers::Moment;
-use triggers::Moments;
+pub(crate) use repeating::Firing;
+pub use repeating::Recurrence;
+use repeating::RepeatingFaults;
+pub use retry_hints::{RetryHint, RetryHints};
+pub(crate) use triggers::DiskEvent;
+use triggers::DiskTriggers;
 pub use triggers::{EACH, Trigger};
-pub use urges::{Urge, Urges};
 
 /// The state of the planned faults.
 #[derive(Default)]
@@ -32,50 +32,50 @@ pub(crate) struct Faults {
     effects: Vec<u64>,
     /// For each fault that was active when the run branched, the random streams from before the
     /// branch.
-    began_under: BTreeMap<usize, Draws>,
-    strikes: Strikes,
-    moments: Moments,
+    pre_branch_streams: BTreeMap<usize, Draws>,
+    repeating: RepeatingFaults,
+    disk_triggers: DiskTriggers,
     tolerance: Tolerance,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
-    spared: Vec<(usize, usize, Budget)>,
+    skipped: Vec<(usize, usize, Budget)>,
     /// The active retry hints, indexed by host.
-    urges: Vec<Overlaps<Urge>>,
+    retry_hints: Vec<Overlaps<RetryHint>>,
     injected_bugs: Vec<String>,
 }
 
 impl Faults {
     pub fn new(
-        lines: usize,
+        plan_entries: usize,
         hosts: usize,
         tolerance: Tolerance,
         injected_bugs: Vec<String>,
     ) -> Faults {
-        let effects = vec![0; lines + 1];
-        let urges = vec![Overlaps::default(); hosts];
-        Faults { effects, urges, tolerance, injected_bugs, ..Faults::default() }
+        let effects = vec![0; plan_entries + 1];
+        let retry_hints = vec![Overlaps::default(); hosts];
+        Faults { effects, retry_hints, tolerance, injected_bugs, ..Faults::default() }
     }
 
     /// Resizes the effect counters, so that tests can use entries that are not in the plan.
     #[cfg(test)]
-    pub fn set_lines(&mut self, lines: usize) {
-        self.effects = vec![0; lines + 1];
+    pub fn set_plan_len(&mut self, plan_entries: usize) {
+        self.effects = vec![0; plan_entries + 1];
     }
 
     #[inline]
-    pub fn add_effects(&mut self, line: usize, count: u64) {
-        self.effects[line] += count;
+    pub fn add_effects(&mut self, plan_entry: usize, count: u64) {
+        self.effects[plan_entry] += count;
     }
 
     /// Counts one effect for the plan entry, if one is given.
     #[inline]
-    pub(super) fn count_effect(&mut self, line: Option<usize>) {
-        if let Some(line) = line {
-            self.add_effects(line, 1);
+    pub(super) fn count_effect(&mut self, plan_entry: Option<usize>) {
+        if let Some(plan_entry) = plan_entry {
+            self.add_effects(plan_entry, 1);
         }
     }
 
-    pub fn effects(&self, line: usize) -> u64 {
-        self.effects[line]
+    pub fn effects(&self, plan_entry: usize) -> u64 {
+        self.effects[plan_entry]
     }
 
     pub fn any_effect(&self) -> bool {
@@ -87,31 +87,31 @@ impl Faults {
     }
 
     /// Records that the run branches from `streams` while the `active` plan entries are in effect.
-    pub fn branch(&mut self, active: impl Iterator<Item = usize>, draws: Draws) {
-        self.began_under = active.map(|line| (line, draws)).collect();
+    pub fn branch(&mut self, active: impl Iterator<Item = usize>, streams: Draws) {
+        self.pre_branch_streams = active.map(|plan_entry| (plan_entry, streams)).collect();
     }
 
     /// The random streams that were in use when the fault began, if the run has branched since.
-    pub fn began_under(&self, line: usize) -> Option<Draws> {
-        self.began_under.get(&line).copied()
+    pub fn pre_branch_streams(&self, plan_entry: usize) -> Option<Draws> {
+        self.pre_branch_streams.get(&plan_entry).copied()
     }
 
     /// Charges the host to a `[tolerates]` budget. If the budget is exhausted, records that the
     /// fault skipped the host and returns false.
-    pub fn admit(&mut self, line: usize, host: usize, budget: Budget) -> bool {
+    pub fn admit(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
         let admitted = match budget {
             Budget::Damages => self.tolerance.admits_damage(host),
             Budget::Forgets => self.tolerance.admits_forgetting(host),
         };
         if !admitted {
-            self.spared.push((line, host, budget));
+            self.skipped.push((plan_entry, host, budget));
         }
         admitted
     }
 
     /// The hosts that the fault skipped, each with the budget that was exhausted.
-    pub fn spared_by(&self, line: usize) -> impl Iterator<Item = (usize, Budget)> {
-        let own = self.spared.iter().filter(move |(owner, ..)| *owner == line);
+    pub fn skipped_by(&self, plan_entry: usize) -> impl Iterator<Item = (usize, Budget)> {
+        let own = self.skipped.iter().filter(move |(owner, ..)| *owner == plan_entry);
         own.map(|(_, host, budget)| (*host, *budget))
     }
 
@@ -119,90 +119,90 @@ impl Faults {
         &self.tolerance
     }
 
-    pub fn urge(&mut self, host: usize, line: usize, urge: Urge) {
-        self.urges[host].put(line, urge);
+    pub fn begin_retry_hint(&mut self, host: usize, plan_entry: usize, hint: RetryHint) {
+        self.retry_hints[host].put(plan_entry, hint);
     }
 
-    pub fn end_urge(&mut self, host: usize, line: usize) {
-        self.urges[host].take(line);
+    pub fn end_retry_hint(&mut self, host: usize, plan_entry: usize) {
+        self.retry_hints[host].take(plan_entry);
     }
 
     /// Returns the combined retry hints for the client on `host`. The call counts as an effect.
-    pub fn follow_urges(&mut self, host: usize) -> Urges {
-        self.count_effect(self.urges[host].latest());
-        Urges::of(self.urges[host].all())
+    pub fn use_retry_hints(&mut self, host: usize) -> RetryHints {
+        self.count_effect(self.retry_hints[host].latest());
+        RetryHints::combine(self.retry_hints[host].all())
     }
 
     /// Makes the fault fire at each occurrence of its trigger event. `key` is the key of its random
     /// streams.
-    pub fn strike_each(&mut self, line: usize, key: u64, each: Each) {
-        self.strikes.listen(line, key, each);
+    pub fn add_repeating(&mut self, plan_entry: usize, key: u64, recurrence: Recurrence) {
+        self.repeating.add(plan_entry, key, recurrence);
     }
 
     /// The firings of repeating faults so far. Each has its own plan entry index, after the plan's
     /// entries.
-    pub fn strikes(&self) -> &[Strike] {
-        self.strikes.made()
+    pub fn firings(&self) -> &[Firing] {
+        self.repeating.firings()
     }
 
     /// Whether this repeating fault has fired, so that its firings replace its plan entry.
-    pub fn has_struck(&self, line: usize) -> bool {
-        self.strikes().iter().any(|strike| strike.of == line)
+    pub fn has_firings(&self, plan_entry: usize) -> bool {
+        self.firings().iter().any(|firing| firing.parent_entry == plan_entry)
     }
 
     /// Returns the event to schedule now that the trigger of `plan_entry` has occurred on `host`.
     /// The error describes a livelock.
     pub(super) fn on_trigger(
         &mut self,
-        draws: &Draws,
-        line: usize,
+        streams: &Draws,
+        plan_entry: usize,
         host: usize,
         from: Time,
         after: Time,
     ) -> Result<Option<(Time, EngineEvent)>, &'static str> {
-        let there = Some(host);
-        if !self.strikes.repeats(line) {
-            return Ok(Some((from + after, EngineEvent::Fire { line, there })));
+        let trigger_host = Some(host);
+        if !self.repeating.repeats(plan_entry) {
+            return Ok(Some((from + after, EngineEvent::Fire { plan_entry, trigger_host })));
         }
-        let Some(after) = self.strikes.strike(draws, line, from)? else { return Ok(None) };
-        let line = self.effects.len() - 1;
+        let Some(after) = self.repeating.fire(streams, plan_entry, from)? else { return Ok(None) };
+        let plan_entry = self.effects.len() - 1;
         self.effects.push(0);
-        Ok(Some((from + after, EngineEvent::Fire { line, there })))
+        Ok(Some((from + after, EngineEvent::Fire { plan_entry, trigger_host })))
     }
 
     /// Adds a trigger that waits for a [`DiskEvent`].
-    pub fn await_moment(&mut self, trigger: Trigger) {
-        self.moments.listen(trigger);
+    pub fn add_disk_trigger(&mut self, trigger: Trigger) {
+        self.disk_triggers.add(trigger);
     }
 
     /// Prevents all pending disk triggers from firing.
-    pub fn stop_awaiting_moments(&mut self) {
-        self.moments.clear();
+    pub fn disable_disk_triggers(&mut self) {
+        self.disk_triggers.disable_all();
     }
 
     /// The disk triggers whose event has not occurred.
-    pub fn awaiting_moments(&self) -> impl Iterator<Item = &Trigger> {
-        self.moments.waiting()
+    pub fn unfired_disk_triggers(&self) -> impl Iterator<Item = &Trigger> {
+        self.disk_triggers.unfired()
     }
 
     /// Records all disk events from now on.
-    pub fn record_moments(&mut self) {
-        self.moments.record();
+    pub fn record_disk_events(&mut self) {
+        self.disk_triggers.start_recording();
     }
 
     /// The recorded disk events, as (start time of trigger delays, host, event name).
-    pub fn recorded_moments(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
-        self.moments.seen()
+    pub fn recorded_disk_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
+        self.disk_triggers.recorded()
     }
 
     /// Returns the plan entries that a disk event triggers, with their delays.
-    pub(super) fn on_moment(
+    pub(super) fn on_disk_event(
         &mut self,
-        moment: Moment,
+        event: DiskEvent,
         host: usize,
         from: Time,
     ) -> Vec<(usize, Time)> {
-        self.moments.note(moment, host, from);
-        self.moments.due(moment, host)
+        self.disk_triggers.record_event(event, host, from);
+        self.disk_triggers.fire(event, host)
     }
 }

@@ -35,8 +35,8 @@ pub const EACH: u64 = u64::MAX;
 
 impl Trigger {
     /// Counts an event if it matches this trigger. Returns whether the fault fires now.
-    pub(crate) fn hears(&mut self, host: usize, word: &str) -> bool {
-        if self.left == 0 || self.on.is_some_and(|on| on != host) || self.word != word {
+    pub(crate) fn on_event(&mut self, host: usize, name: &str) -> bool {
+        if self.left == 0 || self.on.is_some_and(|on| on != host) || self.word != name {
             return false;
         }
         if self.left != EACH {
@@ -48,7 +48,7 @@ impl Trigger {
 
 /// A disk operation that has just completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub(crate) enum DiskEvent {
     /// An fsync of a file.
     Synced,
     /// An fsync of the directory.
@@ -57,75 +57,75 @@ pub(crate) enum Moment {
     Renamed,
 }
 
-impl Moment {
+impl DiskEvent {
     /// The event names that a trigger can wait for, in variant order.
-    pub const WORDS: &'static [&'static str] = &["synced", "dir_synced", "renamed"];
+    pub const NAMES: &'static [&'static str] = &["synced", "dir_synced", "renamed"];
 
     /// The time between the event and the start of its triggers' delays.
     pub fn delay_ns(self) -> Time {
-        u64::from(self == Moment::Renamed)
+        u64::from(self == DiskEvent::Renamed)
     }
 
-    fn word(self) -> &'static str {
-        Moment::WORDS[self as usize]
+    fn name(self) -> &'static str {
+        DiskEvent::NAMES[self as usize]
     }
 }
 
 /// The plan's triggers that wait for disk events, which are active only during the load phase. Also
 /// records the disk events if the run has a full trace.
 #[derive(Debug, Default)]
-pub(super) struct Moments {
-    listening: Vec<Trigger>,
+pub(super) struct DiskTriggers {
+    active: Vec<Trigger>,
     /// Triggers that were disabled before they fired.
-    past: Vec<Trigger>,
+    disabled: Vec<Trigger>,
     /// The recorded events, as (start time of trigger delays, host, event).
-    seen: Option<Vec<(Time, usize, Moment)>>,
+    recorded: Option<Vec<(Time, usize, DiskEvent)>>,
 }
 
-impl Moments {
+impl DiskTriggers {
     /// Starts recording disk events.
-    pub fn record(&mut self) {
-        self.seen = Some(Vec::new());
+    pub fn start_recording(&mut self) {
+        self.recorded = Some(Vec::new());
     }
 
     /// Records a disk event, if recording is on.
-    pub fn note(&mut self, moment: Moment, host: usize, from: Time) {
-        if let Some(seen) = &mut self.seen {
-            seen.push((from, host, moment));
+    pub fn record_event(&mut self, event: DiskEvent, host: usize, from: Time) {
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push((from, host, event));
         }
     }
 
     /// The recorded events, as (start time of trigger delays, host, event name).
-    pub fn seen(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
-        self.seen.iter().flatten().map(|(at, host, moment)| (*at, *host, moment.word()))
+    pub fn recorded(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
+        self.recorded.iter().flatten().map(|(at, host, event)| (*at, *host, event.name()))
     }
 
     /// Adds a trigger that waits for a disk event.
-    pub fn listen(&mut self, trigger: Trigger) {
-        self.listening.push(trigger);
+    pub fn add(&mut self, trigger: Trigger) {
+        self.active.push(trigger);
     }
 
     /// Disables all active triggers.
-    pub fn clear(&mut self) {
-        self.past.append(&mut self.listening);
+    pub fn disable_all(&mut self) {
+        self.disabled.append(&mut self.active);
     }
 
     /// The triggers whose event has not occurred.
-    pub fn waiting(&self) -> impl Iterator<Item = &Trigger> {
-        self.past.iter().chain(&self.listening)
+    pub fn unfired(&self) -> impl Iterator<Item = &Trigger> {
+        self.disabled.iter().chain(&self.active)
     }
 
     /// Returns the (plan entry, delay) of each trigger that fires on this event, and removes the
     /// triggers that have no occurrences left.
-    pub fn due(&mut self, moment: Moment, host: usize) -> Vec<(usize, Time)> {
-        let mut due = Vec::new();
-        self.listening.retain_mut(|trigger| {
-            if trigger.hears(host, moment.word()) {
-                due.push((trigger.line, trigger.after));
+    pub fn fire(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
+        let mut fired = Vec::new();
+        self.active.retain_mut(|trigger| {
+            if trigger.on_event(host, event.name()) {
+                fired.push((trigger.line, trigger.after));
             }
             trigger.left > 0
         });
-        due
+        fired
     }
 }
 
@@ -133,27 +133,27 @@ impl Moments {
 mod tests {
     use super::*;
 
-    fn trigger(line: usize, word: &str, on: Option<usize>, left: u64) -> Trigger {
-        Trigger { line, word: word.into(), on, left, after: 7 }
+    fn trigger(plan_entry: usize, name: &str, on: Option<usize>, left: u64) -> Trigger {
+        Trigger { line: plan_entry, word: name.into(), on, left, after: 7 }
     }
 
     #[test]
     fn names_match_their_events() {
-        let all = [Moment::Synced, Moment::DirSynced, Moment::Renamed];
-        assert_eq!(all.map(Moment::word), *Moment::WORDS);
+        let all = [DiskEvent::Synced, DiskEvent::DirSynced, DiskEvent::Renamed];
+        assert_eq!(all.map(DiskEvent::name), *DiskEvent::NAMES);
     }
 
     #[test]
     fn trigger_counts_matching_events_and_fires_once() {
-        let mut moments = Moments::default();
-        moments.listen(trigger(0, "synced", None, 2));
-        moments.listen(trigger(1, "synced", Some(1), 1));
-        moments.listen(trigger(2, "renamed", None, 1));
-        assert_eq!(moments.due(Moment::DirSynced, 0), []);
-        assert_eq!(moments.due(Moment::Synced, 0), []);
-        assert_eq!(moments.due(Moment::Synced, 1), [(0, 7), (1, 7)]);
-        assert_eq!(moments.due(Moment::Synced, 1), []);
-        assert_eq!(moments.due(Moment::Renamed, 0), [(2, 7)]);
-        assert!(moments.listening.is_empty());
+        let mut triggers = DiskTriggers::default();
+        triggers.add(trigger(0, "synced", None, 2));
+        triggers.add(trigger(1, "synced", Some(1), 1));
+        triggers.add(trigger(2, "renamed", None, 1));
+        assert_eq!(triggers.fire(DiskEvent::DirSynced, 0), []);
+        assert_eq!(triggers.fire(DiskEvent::Synced, 0), []);
+        assert_eq!(triggers.fire(DiskEvent::Synced, 1), [(0, 7), (1, 7)]);
+        assert_eq!(triggers.fire(DiskEvent::Synced, 1), []);
+        assert_eq!(triggers.fire(DiskEvent::Renamed, 0), [(2, 7)]);
+        assert!(triggers.active.is_empty());
     }
 }

@@ -10,7 +10,7 @@ use host::{Chunks, Class, Style};
 use super::link::Route;
 use crate::Time;
 use crate::model::overlaps::Overlaps;
-use crate::observe::{Seen, Step};
+use crate::observe::{RunActivity, Step};
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 
@@ -18,7 +18,7 @@ use crate::world::packet::{Packet, Port};
 pub(super) struct Replay {
     pub port: Port,
     pub messages: Vec<(Class, Chunks)>,
-    pub line: usize,
+    pub plan_entry: usize,
     /// The delay between the end of the connection and the arrival of the replay.
     pub after: Time,
     /// The connection has ended without a response, and the replay is scheduled.
@@ -103,7 +103,7 @@ impl Endpoint {
         let mut number = 0;
         if env.observation.is_on() {
             let by = env.actor(self.host);
-            number = env.observation.sent(env.now(), by, self.peer_host, class, body.len());
+            number = env.observation.on_send(env.now(), by, self.peer_host, class, body.len());
         }
         Packet::Message(class, body, number)
     }
@@ -111,8 +111,8 @@ impl Endpoint {
 
 /// Reports a step in a message's delivery to the observer.
 #[inline]
-pub(super) fn show_step(env: &Env, packet: &Packet, step: Step) {
-    if let Packet::Message(_, _, frame) = *packet {
-        env.show(|| Seen::Frame { frame, step });
+pub(super) fn report_step(env: &Env, packet: &Packet, step: Step) {
+    if let Packet::Message(_, _, message_id) = *packet {
+        env.notify_observer(|| RunActivity::Frame { frame: message_id, step });
     }
 }

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use host::unit::{Rate, Ratio, millis, show_rate, show_ratio};
 
 use crate::Time;
-use crate::draw::Weather;
-use crate::model::link::{Fate, Link as LinkModel, LinkLaw};
+use crate::draw::Jitter;
+use crate::model::link::{Fate, Link as LinkModel, LinkParams};
 use crate::model::overlaps::Overlaps;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
@@ -23,7 +23,7 @@ pub(super) type Route = (usize, usize);
 /// The extra latency and the bandwidth limit that a fault puts on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slowdown {
-    pub adds_ns: u64,
+    pub extra_latency_ns: u64,
     /// The bandwidth limit, or zero for no limit.
     pub bandwidth: Rate,
 }
@@ -32,20 +32,20 @@ pub(crate) struct Slowdown {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageFaultKind {
     /// Affected messages arrive a second time, at most `within_ns` later.
-    Duplicate { share: Ratio, within_ns: u64 },
+    Duplicate { fraction: Ratio, within_ns: u64 },
     /// Affected messages arrive at most `by_ns` late.
-    Delay { share: Ratio, by_ns: u64 },
+    Delay { fraction: Ratio, by_ns: u64 },
     /// One byte of each affected message changes. The link layer's checksum detects the fraction
     /// `caught` of these.
-    Corrupt { share: Ratio, caught: Ratio },
+    Corrupt { fraction: Ratio, caught: Ratio },
     /// Affected messages of one class are dropped. `class` is an id from `Network::class_id`.
-    Drop { class: usize, share: Ratio },
+    Drop { class: usize, fraction: Ratio },
 }
 
 /// A fault that affects individual messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MessageFault {
-    pub line: usize,
+    pub plan_entry: usize,
     /// The key of the fault's random streams.
     pub key: u64,
     pub kind: MessageFaultKind,
@@ -62,9 +62,9 @@ pub(super) enum Parked {
 /// A directed link.
 pub(super) struct Link {
     model: LinkModel,
-    jitter: Weather,
+    jitter: Jitter,
     connections: u64,
-    cuts: Overlaps<()>,
+    partitions: Overlaps<()>,
     holds: Overlaps<()>,
     parked: VecDeque<Parked>,
     /// The faults that make a middlebox forget the connections that existed when they began.
@@ -79,12 +79,12 @@ pub(super) struct Link {
 
 /// Traffic. `route` is always this link's own route.
 impl Link {
-    pub fn new(law: LinkLaw) -> Link {
+    pub fn new(params: LinkParams) -> Link {
         Link {
-            model: LinkModel::new(law),
-            jitter: Weather::default(),
+            model: LinkModel::new(params),
+            jitter: Jitter::default(),
             connections: 0,
-            cuts: Overlaps::default(),
+            partitions: Overlaps::default(),
             holds: Overlaps::default(),
             parked: VecDeque::new(),
             forgets: Overlaps::default(),
@@ -156,7 +156,7 @@ impl Link {
     /// Counts a blocked packet as an effect. `forgotten` is the plan entry that made a middlebox
     /// forget the packet's connection, if any.
     pub fn count_blocked(&self, env: &mut Env, forgotten: Option<usize>) {
-        env.faults.count_effect(self.cuts.latest().or(forgotten).or(self.holds.latest()));
+        env.faults.count_effect(self.partitions.latest().or(forgotten).or(self.holds.latest()));
     }
 
     /// Returns the active message faults, and the key of their random samples for the next message.
@@ -178,7 +178,7 @@ impl Link {
         !self.holds.is_empty()
     }
 
-    pub fn is_silent(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         self.model.is_cut() || self.is_held()
     }
 
@@ -186,21 +186,21 @@ impl Link {
         !self.forgets.is_empty()
     }
 
-    pub fn cut(&mut self, line: usize) {
+    pub fn partition(&mut self, plan_entry: usize) {
         self.model.cut();
-        self.cuts.put(line, ());
+        self.partitions.put(plan_entry, ());
     }
 
-    pub fn heal(&mut self, line: usize) -> bool {
-        self.cuts.take(line).map(|()| self.model.heal()).is_some()
+    pub fn heal(&mut self, plan_entry: usize) -> bool {
+        self.partitions.take(plan_entry).map(|()| self.model.heal()).is_some()
     }
 
-    pub fn hold(&mut self, line: usize) {
-        self.holds.put(line, ());
+    pub fn hold(&mut self, plan_entry: usize) {
+        self.holds.put(plan_entry, ());
     }
 
-    pub fn release(&mut self, line: usize) -> bool {
-        self.holds.take(line).is_some()
+    pub fn release(&mut self, plan_entry: usize) -> bool {
+        self.holds.take(plan_entry).is_some()
     }
 
     pub fn park(&mut self, parked: Parked) {
@@ -211,39 +211,39 @@ impl Link {
         std::mem::take(&mut self.parked)
     }
 
-    pub fn forget(&mut self, line: usize) {
-        self.forgets.put(line, ());
+    pub fn forget(&mut self, plan_entry: usize) {
+        self.forgets.put(plan_entry, ());
     }
 
-    pub fn remember(&mut self, line: usize) -> bool {
-        self.forgets.take(line).is_some()
+    pub fn remember(&mut self, plan_entry: usize) -> bool {
+        self.forgets.take(plan_entry).is_some()
     }
 
-    pub fn slow(&mut self, line: usize, slowdown: Slowdown) {
-        self.slowdowns.put(line, slowdown);
+    pub fn slow(&mut self, plan_entry: usize, slowdown: Slowdown) {
+        self.slowdowns.put(plan_entry, slowdown);
         self.apply_slowdowns();
     }
 
-    pub fn unslow(&mut self, line: usize) {
-        self.slowdowns.take(line);
+    pub fn unslow(&mut self, plan_entry: usize) {
+        self.slowdowns.take(plan_entry);
         self.apply_slowdowns();
     }
 
     fn apply_slowdowns(&mut self) {
-        self.model.extra_latency_ns = self.slowdowns.all().map(|slow| slow.adds_ns).sum();
-        let own = self.model.law.bandwidth;
+        self.model.extra_latency_ns = self.slowdowns.all().map(|slow| slow.extra_latency_ns).sum();
+        let base = self.model.law.bandwidth;
         let limits = self.slowdowns.all().map(|slow| slow.bandwidth).filter(|rate| rate.0 > 0);
         self.model.bandwidth =
-            limits.min().map(|rate| if own.0 > 0 { rate.min(own) } else { rate });
+            limits.min().map(|rate| if base.0 > 0 { rate.min(base) } else { rate });
     }
 
-    pub fn begin_loss(&mut self, line: usize, share: Ratio, until: Time) {
-        self.losses.put(line, (share, until));
+    pub fn begin_loss(&mut self, plan_entry: usize, fraction: Ratio, until: Time) {
+        self.losses.put(plan_entry, (fraction, until));
         self.model.lossy = self.losses.all().collect();
     }
 
-    pub fn end_loss(&mut self, line: usize) {
-        self.losses.take(line);
+    pub fn end_loss(&mut self, plan_entry: usize) {
+        self.losses.take(plan_entry);
         self.model.lossy = self.losses.all().collect();
     }
 
@@ -252,11 +252,11 @@ impl Link {
     }
 
     pub fn begin_message_fault(&mut self, fault: MessageFault) {
-        self.message_faults.put(fault.line, fault);
+        self.message_faults.put(fault.plan_entry, fault);
     }
 
-    pub fn end_message_fault(&mut self, line: usize) -> bool {
-        self.message_faults.take(line).is_some()
+    pub fn end_message_fault(&mut self, plan_entry: usize) -> bool {
+        self.message_faults.take(plan_entry).is_some()
     }
 
     /// Returns a human-readable list of the link's faults, or an empty string if there are none.

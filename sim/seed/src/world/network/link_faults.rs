@@ -12,48 +12,48 @@ use host::Style;
 use host::unit::Ratio;
 
 use super::Network;
-use super::endpoint::{Endpoint, show_step};
+use super::endpoint::{Endpoint, report_step};
 use super::link::{Parked, Route, Slowdown};
 use crate::Time;
 use crate::draw::mix;
 use crate::event::KernelEvent;
 use crate::observe::Step;
-use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
+use crate::world::scheduled_event::NetworkEvent;
 
 /// Emits an event on the sending host. `event` builds it from the receiving host's index and name.
-fn record(env: &mut Env, (from, to): Route, event: fn(usize, String) -> KernelEvent) {
+fn emit(env: &mut Env, (from, to): Route, event: fn(usize, String) -> KernelEvent) {
     env.outbox.push(from, event(to, env.hosts[to].name().to_string()));
 }
 
 impl Network {
-    pub fn cut(&mut self, env: &mut Env, route: Route, line: usize) {
-        self.links[route].cut(line);
-        record(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+    pub fn partition(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        self.links[route].partition(plan_entry);
+        emit(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn heal(&mut self, env: &mut Env, route: Route, line: usize) {
-        if self.links[route].heal(line) {
-            self.record_if_healed(env, route);
+    pub fn heal(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        if self.links[route].heal(plan_entry) {
+            self.emit_if_healed(env, route);
         }
     }
 
-    fn record_if_healed(&self, env: &mut Env, route: Route) {
-        if !self.is_silent(route) {
-            record(env, route, |to, to_name| KernelEvent::LinkHealed { to, to_name });
+    fn emit_if_healed(&self, env: &mut Env, route: Route) {
+        if !self.is_blocked(route) {
+            emit(env, route, |to, to_name| KernelEvent::LinkHealed { to, to_name });
         }
     }
 
-    pub fn hold(&mut self, env: &mut Env, route: Route, line: usize) {
-        self.links[route].hold(line);
-        record(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+    pub fn hold(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        self.links[route].hold(plan_entry);
+        emit(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn release(&mut self, env: &mut Env, route: Route, line: usize) {
-        if !self.links[route].release(line) {
+    pub fn release(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        if !self.links[route].release(plan_entry) {
             return;
         }
-        self.record_if_healed(env, route);
+        self.emit_if_healed(env, route);
         if self.links[route].is_held() {
             return;
         }
@@ -68,12 +68,16 @@ impl Network {
         }
         for parked in all {
             match parked {
-                Parked::Packet(end, packet) if self.ends[end].style == Style::Datagram => {
+                Parked::Packet(end, packet) if self.endpoints[end].style == Style::Datagram => {
                     self.transmit_datagram(env, end, packet);
                 }
                 Parked::Packet(end, packet) => self.transmit(env, end, packet),
                 Parked::Reset(end) => {
-                    self.send_control(env, end, NetworkEvent::Reset { end: self.ends[end].peer });
+                    self.send_control(
+                        env,
+                        end,
+                        NetworkEvent::Reset { end: self.endpoints[end].peer },
+                    );
                 }
             }
         }
@@ -83,9 +87,9 @@ impl Network {
     fn return_to_senders(&mut self, env: &mut Env, all: VecDeque<Parked>) {
         for parked in all.into_iter().rev() {
             let Parked::Packet(end, packet) = parked else { continue };
-            let e = &mut self.ends[end];
+            let e = &mut self.endpoints[end];
             if e.style == Style::Datagram || e.error.is_some() {
-                show_step(
+                report_step(
                     env,
                     &packet,
                     Step::Lost("the link was partitioned while it held the message"),
@@ -99,23 +103,23 @@ impl Network {
         }
     }
 
-    pub fn forget_connections(&mut self, env: &mut Env, route: Route, line: usize) {
-        self.links[route].forget(line);
-        for e in self.ends.iter_mut().filter(|e| e.route() == route && e.is_intact()) {
-            e.forgotten.put(line, ());
+    pub fn forget_connections(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        self.links[route].forget(plan_entry);
+        for e in self.endpoints.iter_mut().filter(|e| e.route() == route && e.is_intact()) {
+            e.forgotten.put(plan_entry, ());
         }
-        record(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
+        emit(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
     }
 
-    pub fn remember_connections(&mut self, env: &mut Env, route: Route, line: usize) {
-        if !self.links[route].remember(line) {
+    pub fn remember_connections(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+        if !self.links[route].remember(plan_entry) {
             return;
         }
-        for e in self.ends.iter_mut().filter(|e| e.route() == route) {
-            e.forgotten.take(line);
+        for e in self.endpoints.iter_mut().filter(|e| e.route() == route) {
+            e.forgotten.take(plan_entry);
         }
         if !self.links[route].has_forgotten_connections() {
-            record(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
+            emit(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
         }
     }
 
@@ -125,44 +129,44 @@ impl Network {
         &mut self,
         env: &mut Env,
         route: Route,
-        line: usize,
+        plan_entry: usize,
         key: u64,
-        share: Ratio,
+        fraction: Ratio,
     ) {
         let key = mix(key, env.hosts.link_identity(route));
         let is_open = |e: &Endpoint| e.is_intact() && !e.is_closed();
-        for end in 0..self.ends.len() {
-            let e = &self.ends[end];
+        for end in 0..self.endpoints.len() {
+            let e = &self.endpoints[end];
             let peer = e.peer;
-            let dialled = peer == end + 1 && e.route() == route && e.style == Style::Stream;
-            if dialled
-                && (is_open(e) || is_open(&self.ends[peer]))
+            let is_initiator = peer == end + 1 && e.route() == route && e.style == Style::Stream;
+            if is_initiator
+                && (is_open(e) || is_open(&self.endpoints[peer]))
                 && env
                     .draws
                     .stream("connection_reset", key, mix(e.number, env.now()))
-                    .chance(share.0)
+                    .chance(fraction.0)
             {
-                env.faults.add_effects(line, 1);
+                env.faults.add_effects(plan_entry, 1);
                 self.on_reset(env, end);
                 self.on_reset(env, peer);
             }
         }
     }
 
-    pub fn slow_link(&mut self, route: Route, line: usize, slowdown: Slowdown) {
-        self.links[route].slow(line, slowdown);
+    pub fn slow_link(&mut self, route: Route, plan_entry: usize, slowdown: Slowdown) {
+        self.links[route].slow(plan_entry, slowdown);
     }
 
-    pub fn unslow_link(&mut self, route: Route, line: usize) {
-        self.links[route].unslow(line);
+    pub fn unslow_link(&mut self, route: Route, plan_entry: usize) {
+        self.links[route].unslow(plan_entry);
     }
 
     /// Makes the link lose `fraction` of its packets, until `until` at the latest.
-    pub fn begin_loss(&mut self, route: Route, line: usize, share: Ratio, until: Time) {
-        self.links[route].begin_loss(line, share, until);
+    pub fn begin_loss(&mut self, route: Route, plan_entry: usize, fraction: Ratio, until: Time) {
+        self.links[route].begin_loss(plan_entry, fraction, until);
     }
 
-    pub fn end_loss(&mut self, route: Route, line: usize) {
-        self.links[route].end_loss(line);
+    pub fn end_loss(&mut self, route: Route, plan_entry: usize) {
+        self.links[route].end_loss(plan_entry);
     }
 }

@@ -13,7 +13,7 @@ use host::unit::Ratio;
 use host::{Chunks, Class, Rng};
 
 use super::Network;
-use super::endpoint::show_step;
+use super::endpoint::report_step;
 use super::link::{MessageFault, MessageFaultKind as Kind, Route};
 use crate::Time;
 use crate::draw::mix;
@@ -24,12 +24,12 @@ use crate::world::packet::Packet;
 impl Network {
     pub fn begin_message_fault(&mut self, route: Route, fault: MessageFault) {
         self.links[route].begin_message_fault(fault);
-        self.message_faults += 1;
+        self.message_fault_count += 1;
     }
 
-    pub fn end_message_fault(&mut self, route: Route, line: usize) {
-        if self.links[route].end_message_fault(line) {
-            self.message_faults -= 1;
+    pub fn end_message_fault(&mut self, route: Route, plan_entry: usize) {
+        if self.links[route].end_message_fault(plan_entry) {
+            self.message_fault_count -= 1;
         }
     }
 
@@ -43,12 +43,12 @@ impl Network {
 
     /// Whether a fault drops the next message of this endpoint before it is sent.
     pub(super) fn is_filtered(&mut self, env: &mut Env, end: usize, class: Class) -> bool {
-        let route = self.ends[end].route();
+        let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].next_message(env.now());
         for fault in faults {
-            if let Kind::Drop { class: id, share } = fault.kind
+            if let Kind::Drop { class: id, fraction } = fault.kind
                 && self.classes[id] == class.0
-                && hits(env, fault, share, "class_lossy", route, n).is_some()
+                && sample_hit(env, fault, fraction, "class_lossy", route, n).is_some()
             {
                 env.note("filtered", end as u64, n);
                 return true;
@@ -64,23 +64,25 @@ impl Network {
         end: usize,
         packet: &mut Packet,
     ) -> Time {
-        let route = self.ends[end].route();
+        let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].next_message(env.now());
-        let mut late = 0;
+        let mut delay = 0;
         for fault in faults {
             match fault.kind {
-                Kind::Delay { share, by_ns } => {
-                    let number = self.ends[end].number;
+                Kind::Delay { fraction, by_ns } => {
+                    let number = self.endpoints[end].number;
                     if let Some(mut rng) =
-                        hits(env, fault, share, "frames_reordered", route, number)
+                        sample_hit(env, fault, fraction, "frames_reordered", route, number)
                     {
-                        late += 1 + rng.below(by_ns.max(1));
+                        delay += 1 + rng.below(by_ns.max(1));
                     }
                 }
-                Kind::Corrupt { share, caught } => {
-                    if let Some(mut rng) = hits(env, fault, share, "frames_corrupted", route, n) {
+                Kind::Corrupt { fraction, caught } => {
+                    if let Some(mut rng) =
+                        sample_hit(env, fault, fraction, "frames_corrupted", route, n)
+                    {
                         if rng.chance(caught.0) {
-                            late += self.link(route).law.retry_delay(0);
+                            delay += self.link(route).law.retry_delay(0);
                         } else {
                             corrupt(env, end, packet, &mut rng);
                         }
@@ -89,7 +91,7 @@ impl Network {
                 Kind::Duplicate { .. } | Kind::Drop { .. } => {}
             }
         }
-        late
+        delay
     }
 
     /// Applies the link's faults to a datagram that would arrive at `at`, and delivers it unless it
@@ -101,27 +103,33 @@ impl Network {
         mut at: Time,
         mut packet: Packet,
     ) {
-        let route = self.ends[end].route();
+        let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].next_message(env.now());
-        let mut again = None;
+        let mut duplicate_after = None;
         for fault in faults {
             match fault.kind {
-                Kind::Duplicate { share, within_ns } => {
-                    if let Some(mut rng) = hits(env, fault, share, "frames_duplicated", route, n) {
-                        again = Some(1 + rng.below(within_ns.max(1)));
+                Kind::Duplicate { fraction, within_ns } => {
+                    if let Some(mut rng) =
+                        sample_hit(env, fault, fraction, "frames_duplicated", route, n)
+                    {
+                        duplicate_after = Some(1 + rng.below(within_ns.max(1)));
                     }
                 }
-                Kind::Delay { share, by_ns } => {
-                    if let Some(mut rng) = hits(env, fault, share, "frames_reordered", route, n) {
+                Kind::Delay { fraction, by_ns } => {
+                    if let Some(mut rng) =
+                        sample_hit(env, fault, fraction, "frames_reordered", route, n)
+                    {
                         at += 1 + rng.below(by_ns.max(1));
                     }
                 }
-                Kind::Corrupt { share, caught } => {
-                    if let Some(mut rng) = hits(env, fault, share, "frames_corrupted", route, n) {
+                Kind::Corrupt { fraction, caught } => {
+                    if let Some(mut rng) =
+                        sample_hit(env, fault, fraction, "frames_corrupted", route, n)
+                    {
                         if rng.chance(caught.0) {
                             let lost =
                                 Step::Lost("it was corrupted and failed the link-layer checksum");
-                            return show_step(env, &packet, lost);
+                            return report_step(env, &packet, lost);
                         }
                         corrupt(env, end, &mut packet, &mut rng);
                     }
@@ -129,8 +137,8 @@ impl Network {
                 Kind::Drop { .. } => {}
             }
         }
-        if let (Some(later), Packet::Message(class, body, _)) = (again, &packet) {
-            let copy = self.ends[end].packet(env, *class, body.clone());
+        if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {
+            let copy = self.endpoints[end].packet(env, *class, body.clone());
             self.deliver_datagram(env, end, at + later, copy);
         }
         self.deliver_datagram(env, end, at, packet);
@@ -139,17 +147,17 @@ impl Network {
 
 /// Samples whether a fault affects message or connection `n`. If so, counts the effect and returns
 /// the random stream.
-fn hits(
+fn sample_hit(
     env: &mut Env,
     fault: MessageFault,
-    share: Ratio,
+    fraction: Ratio,
     stream: &str,
     route: Route,
     n: u64,
 ) -> Option<Rng> {
     let mut rng = env.draws.stream(stream, mix(fault.key, env.hosts.link_identity(route)), n);
-    let hit = rng.chance(share.0);
-    env.faults.add_effects(fault.line, u64::from(hit));
+    let hit = rng.chance(fraction.0);
+    env.faults.add_effects(fault.plan_entry, u64::from(hit));
     hit.then_some(rng)
 }
 
@@ -163,6 +171,6 @@ fn corrupt(env: &mut Env, end: usize, packet: &mut Packet, rng: &mut Rng) {
     let at = rng.below(bytes.len() as u64);
     bytes[at as usize] ^= 1 + rng.below(255) as u8;
     *body = Chunks::from(bytes);
-    show_step(env, packet, Step::Damaged);
+    report_step(env, packet, Step::Damaged);
     env.note("damaged", end as u64, at);
 }

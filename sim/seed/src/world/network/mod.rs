@@ -9,7 +9,7 @@
 //! were still waiting for the link's bandwidth when their host lost power arrive anyway.
 
 mod close;
-mod dial;
+mod connect;
 mod endpoint;
 mod link;
 mod link_faults;
@@ -27,10 +27,10 @@ use std::io::{Error, ErrorKind};
 use host::arm::Ticket;
 use host::unit::{Ratio, nanos};
 
-use super::due::NetworkEvent;
 use super::env::Env;
 use super::packet::Port;
-use crate::model::link::{Link as LinkModel, LinkLaw};
+use super::scheduled_event::NetworkEvent;
+use crate::model::link::{Link as LinkModel, LinkParams};
 use endpoint::Endpoint;
 use link::{Link, Route};
 pub(crate) use link::{MessageFault, MessageFaultKind, Slowdown};
@@ -50,13 +50,13 @@ pub(crate) struct Network {
     links: PerLink<Link>,
     /// A connection is two consecutive endpoints, with the connecting side first. Endpoints are
     /// never removed.
-    ends: Vec<Endpoint>,
+    endpoints: Vec<Endpoint>,
     listeners: BTreeMap<(usize, Port), Listener>,
-    last_listener: u64,
+    last_listener_id: u64,
     /// Indexed by host.
     readers: Vec<Reader>,
     /// The number of [`MessageFault`]s on all links.
-    message_faults: usize,
+    message_fault_count: usize,
     /// The message classes that these faults refer to, indexed by class id.
     classes: Vec<String>,
     buffered_bytes: u64,
@@ -65,7 +65,7 @@ pub(crate) struct Network {
 impl Network {
     pub(super) fn new(env: &Env) -> Network {
         let hardware = &env.profile.hardware;
-        let law = LinkLaw {
+        let params = LinkParams {
             latency: hardware.link_latency.clone(),
             bandwidth: hardware.link_bandwidth,
             loss: Ratio(0),
@@ -74,7 +74,9 @@ impl Network {
         };
         let hosts = env.hosts.len();
         Network {
-            links: PerLink::new(hosts, Link::new(law), |link| Link::new(link.model().law.clone())),
+            links: PerLink::new(hosts, Link::new(params), |link| {
+                Link::new(link.model().law.clone())
+            }),
             readers: (0..hosts).map(|_| Reader::default()).collect(),
             ..Network::default()
         }
@@ -83,7 +85,7 @@ impl Network {
     #[inline]
     pub(super) fn handle(&mut self, env: &mut Env, event: NetworkEvent) {
         match event {
-            NetworkEvent::DialTimeout(ticket) => {
+            NetworkEvent::ConnectTimeout(ticket) => {
                 let error = Error::new(ErrorKind::TimedOut, "no answer in time");
                 env.scheduler.complete(ticket, Err(error));
             }
@@ -99,7 +101,7 @@ impl Network {
             NetworkEvent::Retransmit { end } => self.on_retransmit_timer(env, end),
             NetworkEvent::WindowProbe { end } => self.on_window_probe(env, end),
             NetworkEvent::Reset { end } => self.on_reset(env, end),
-            NetworkEvent::Replay { end, line } => self.on_replay(env, end, line),
+            NetworkEvent::Replay { end, plan_entry } => self.on_replay(env, end, plan_entry),
             NetworkEvent::Readable { end, epoch } => self.on_readable(env, end, epoch),
         }
     }
@@ -115,23 +117,23 @@ impl Network {
 
     /// Whether a fault partitions or holds the link, so that nothing sent now arrives before the
     /// fault ends.
-    pub fn is_silent(&self, route: Route) -> bool {
-        self.links[route].is_silent()
+    pub fn is_blocked(&self, route: Route) -> bool {
+        self.links[route].is_blocked()
     }
 
     /// Whether any node cannot reach another, at least over their existing connections.
-    pub fn any_node_is_unheard(&self, env: &Env) -> bool {
-        let unheard = |link: &Link| link.is_silent() || link.has_forgotten_connections();
-        env.hosts.nodes().any(|from| env.hosts.nodes().any(|to| unheard(&self.links[(from, to)])))
+    pub fn any_node_is_unreachable(&self, env: &Env) -> bool {
+        let is_broken = |link: &Link| link.is_blocked() || link.has_forgotten_connections();
+        env.hosts.nodes().any(|from| env.hosts.nodes().any(|to| is_broken(&self.links[(from, to)])))
     }
 
     pub(super) fn peer_host(&self, end: usize) -> usize {
-        self.ends[end].peer_host
+        self.endpoints[end].peer_host
     }
 
     /// The number of messages that wait to be read at an endpoint.
     pub fn inbox_len(&self, end: usize) -> usize {
-        self.ends[end].inbox.len()
+        self.endpoints[end].inbox.len()
     }
 
     /// Returns a human-readable list of a link's faults, or an empty string if there are none.
@@ -147,7 +149,7 @@ impl Network {
         host: usize,
     ) -> Vec<(String, u64, u64, u64)> {
         let mut peers: BTreeMap<usize, (u64, u64, u64)> = BTreeMap::new();
-        for end in self.ends.iter().filter(|end| end.host == host && !end.dead) {
+        for end in self.endpoints.iter().filter(|end| end.host == host && !end.dead) {
             let (count, bytes, messages) = peers.entry(end.peer_host).or_default();
             *count += 1;
             *bytes += end.in_flight;
@@ -160,8 +162,8 @@ impl Network {
     }
 
     #[cfg(test)]
-    pub fn message_faults(&self) -> usize {
-        self.message_faults
+    pub fn message_fault_count(&self) -> usize {
+        self.message_fault_count
     }
 
     #[cfg(test)]
@@ -171,13 +173,13 @@ impl Network {
 
     /// Whether a packet that is sent now reaches the destination host.
     fn is_reachable(&self, env: &Env, route: Route) -> bool {
-        env.hosts[route.1].is_powered() && !self.is_silent(route)
+        env.hosts[route.1].is_powered() && !self.is_blocked(route)
     }
 
     /// Whether a packet that this endpoint sends now can enter the link. A fault may still hold it
     /// there.
-    fn is_carried(&self, env: &Env, end: usize) -> bool {
-        let e = &self.ends[end];
+    fn can_transmit(&self, env: &Env, end: usize) -> bool {
+        let e = &self.endpoints[end];
         let open = env.hosts[e.peer_host].is_powered() && !self.link(e.route()).is_cut();
         open && e.forgotten.is_empty()
     }

@@ -10,7 +10,7 @@ use std::ops::{Index, IndexMut};
 pub(super) struct PerLink<T> {
     hosts: usize,
     /// The index in `values` for each link, or 0 if the link has not been modified.
-    places: Vec<u32>,
+    indices: Vec<u32>,
     /// The value shared by all unmodified links, followed by the values of the modified links.
     values: Vec<T>,
     copy: fn(&T) -> T,
@@ -19,14 +19,14 @@ pub(super) struct PerLink<T> {
 impl<T> PerLink<T> {
     /// Creates a map in which every link has the value `initial`. `copy` clones that value.
     pub fn new(hosts: usize, initial: T, copy: fn(&T) -> T) -> PerLink<T> {
-        PerLink { hosts, places: vec![0; hosts * hosts], values: vec![initial], copy }
+        PerLink { hosts, indices: vec![0; hosts * hosts], values: vec![initial], copy }
     }
 }
 
 impl<T> Default for PerLink<T> {
     fn default() -> PerLink<T> {
         let copy = |_: &T| unreachable!("the default map has no links");
-        PerLink { hosts: 0, places: Vec::new(), values: Vec::new(), copy }
+        PerLink { hosts: 0, indices: Vec::new(), values: Vec::new(), copy }
     }
 }
 
@@ -35,19 +35,19 @@ impl<T> Index<(usize, usize)> for PerLink<T> {
 
     #[inline]
     fn index(&self, (from, to): (usize, usize)) -> &T {
-        &self.values[self.places[from * self.hosts + to] as usize]
+        &self.values[self.indices[from * self.hosts + to] as usize]
     }
 }
 
 impl<T> IndexMut<(usize, usize)> for PerLink<T> {
     #[inline]
     fn index_mut(&mut self, (from, to): (usize, usize)) -> &mut T {
-        let place = &mut self.places[from * self.hosts + to];
-        if *place == 0 {
-            *place = u32::try_from(self.values.len()).expect("the number of links fits in a u32");
+        let slot = &mut self.indices[from * self.hosts + to];
+        if *slot == 0 {
+            *slot = u32::try_from(self.values.len()).expect("the number of links fits in a u32");
             self.values.push((self.copy)(&self.values[0]));
         }
-        &mut self.values[*place as usize]
+        &mut self.values[*slot as usize]
     }
 }
 

@@ -6,8 +6,8 @@ use host::unit::Rate;
 use crate::Time;
 use crate::model::overlaps::Overlaps;
 use crate::model::transfer_ns;
-use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
+use crate::world::scheduled_event::NetworkEvent;
 
 /// The read rate limit of one host's process.
 #[derive(Default)]
@@ -35,10 +35,10 @@ impl Reader {
     }
 
     /// Sets a plan entry's rate limit, or removes it if `rate` is `None`.
-    pub fn set_rate(&mut self, now: Time, line: usize, rate: Option<Rate>) {
+    pub fn set_rate(&mut self, now: Time, plan_entry: usize, rate: Option<Rate>) {
         match rate {
-            Some(rate) => self.rates.put(line, rate),
-            None => _ = self.rates.take(line),
+            Some(rate) => self.rates.put(plan_entry, rate),
+            None => _ = self.rates.take(plan_entry),
         }
         self.epoch += 1;
         self.busy_until = now;

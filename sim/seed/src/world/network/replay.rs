@@ -19,9 +19,9 @@ use super::Network;
 use super::endpoint::Replay;
 use super::link::MessageFaultKind;
 use crate::draw::mix;
-use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
+use crate::world::scheduled_event::NetworkEvent;
 
 /// The maximum number of messages that are replayed.
 const MESSAGES_MAX: usize = 64;
@@ -29,15 +29,21 @@ const MESSAGES_MAX: usize = 64;
 impl Network {
     /// Samples whether a new stream may be replayed, keyed by its link and its number.
     pub(super) fn maybe_record_for_replay(&mut self, env: &Env, end: usize, port: Port) {
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         let link = env.hosts.link_identity(e.route());
         for fault in self.links[e.route()].message_faults().all() {
-            let MessageFaultKind::Duplicate { share, within_ns } = fault.kind else { continue };
+            let MessageFaultKind::Duplicate { fraction, within_ns } = fault.kind else { continue };
             let mut rng = env.draws.stream("frames_duplicated", mix(fault.key, link), e.number);
-            if rng.chance(share.0) {
+            if rng.chance(fraction.0) {
                 let after = 1 + rng.below(within_ns.max(1));
                 let messages = Vec::new();
-                let replay = Replay { port, messages, line: fault.line, after, scheduled: false };
+                let replay = Replay {
+                    port,
+                    messages,
+                    plan_entry: fault.plan_entry,
+                    after,
+                    scheduled: false,
+                };
                 e.replay = Some(Box::new(replay));
                 return;
             }
@@ -46,7 +52,7 @@ impl Network {
 
     pub(super) fn record_for_replay(&mut self, end: usize, packet: &Packet) {
         if let (Some(replay), Packet::Message(class, body, _)) =
-            (&mut self.ends[end].replay, packet)
+            (&mut self.endpoints[end].replay, packet)
             && replay.messages.len() < MESSAGES_MAX
         {
             replay.messages.push((*class, body.clone()));
@@ -55,29 +61,32 @@ impl Network {
 
     /// Schedules the replay, if any, of a connection that has ended at this endpoint.
     pub(super) fn schedule_replay(&mut self, env: &mut Env, end: usize) {
-        if let Some(replay) = &mut self.ends[end].replay
+        if let Some(replay) = &mut self.endpoints[end].replay
             && !std::mem::replace(&mut replay.scheduled, true)
         {
-            env.scheduler
-                .schedule_in(replay.after, NetworkEvent::Replay { end, line: replay.line });
+            env.scheduler.schedule_in(
+                replay.after,
+                NetworkEvent::Replay { end, plan_entry: replay.plan_entry },
+            );
         }
     }
 
     /// Replays a connection, if the fault is still active and the listener is reachable.
-    pub(super) fn on_replay(&mut self, env: &mut Env, end: usize, line: usize) {
-        let route = self.ends[end].route();
-        let Some(replay) = self.ends[end].replay.take() else { return };
-        let lasts = self.links[route].message_faults().has(line);
-        let heard = self.is_listening(env, route.1, replay.port) && self.is_reachable(env, route);
-        if replay.messages.is_empty() || !lasts || !heard {
+    pub(super) fn on_replay(&mut self, env: &mut Env, end: usize, plan_entry: usize) {
+        let route = self.endpoints[end].route();
+        let Some(replay) = self.endpoints[end].replay.take() else { return };
+        let is_active = self.links[route].message_faults().has(plan_entry);
+        let can_connect =
+            self.is_listening(env, route.1, replay.port) && self.is_reachable(env, route);
+        if replay.messages.is_empty() || !is_active || !can_connect {
             return;
         }
         env.note("ghost", end as u64, replay.messages.len() as u64);
-        env.faults.add_effects(line, replay.messages.len() as u64);
-        let copy = self.connect(env, route, replay.port, Style::Stream);
-        self.ends[copy].read_closed = true;
+        env.faults.add_effects(plan_entry, replay.messages.len() as u64);
+        let copy = self.establish(env, route, replay.port, Style::Stream);
+        self.endpoints[copy].read_closed = true;
         for (class, body) in replay.messages {
-            let packet = self.ends[copy].packet(env, class, body);
+            let packet = self.endpoints[copy].packet(env, class, body);
             self.send_on_stream(env, copy, packet);
         }
         self.close(env, copy, Close::Half);

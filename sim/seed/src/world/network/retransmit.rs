@@ -13,22 +13,22 @@ use std::time::Duration;
 use host::unit::nanos;
 
 use super::Network;
-use super::endpoint::show_step;
+use super::endpoint::report_step;
 use crate::observe::Step;
-use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
+use crate::world::scheduled_event::NetworkEvent;
 
 impl Network {
     pub fn set_user_timeout(&mut self, end: usize, timeout: Duration) {
-        self.ends[end].user_timeout = Some(nanos(timeout));
+        self.endpoints[end].user_timeout = Some(nanos(timeout));
     }
 
     /// Queues a packet that would be lost in every retransmission, and schedules the timeout.
     pub(super) fn retransmit_until_timeout(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        show_step(env, &packet, Step::Held);
+        report_step(env, &packet, Step::Held);
         self.buffered_bytes += packet.bytes();
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         e.retransmit_queue.push_back(packet);
         e.retransmitting_since = env.now();
         let at = env.now().saturating_add(e.timeout_ns(env));
@@ -37,9 +37,9 @@ impl Network {
 
     /// Queues a packet that was dropped, or that follows a dropped packet.
     pub(super) fn retransmit_later(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        show_step(env, &packet, Step::Held);
+        report_step(env, &packet, Step::Held);
         self.buffered_bytes += packet.bytes();
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         self.links[e.route()].count_blocked(env, e.forgotten.latest());
         e.retransmit_queue.push_back(packet);
         if e.retransmit_queue.len() == 1 {
@@ -51,7 +51,7 @@ impl Network {
 
     /// Schedules the next attempt, or the timeout if that comes first.
     fn arm_retransmit_timer(&self, env: &mut Env, end: usize) {
-        let e = &self.ends[end];
+        let e = &self.endpoints[end];
         let next =
             env.now().saturating_add(self.link(e.route()).law.retry_delay(e.retransmissions));
         let deadline = e.retransmitting_since.saturating_add(e.timeout_ns(env));
@@ -59,7 +59,7 @@ impl Network {
     }
 
     pub(super) fn on_retransmit_timer(&mut self, env: &mut Env, end: usize) {
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         if e.retransmit_queue.is_empty() || e.dead {
             return;
         }
@@ -67,10 +67,10 @@ impl Network {
             return self.fail(env, end, ErrorKind::TimedOut);
         }
         e.retransmissions += 1;
-        if !self.is_carried(env, end) {
+        if !self.can_transmit(env, end) {
             return self.arm_retransmit_timer(env, end);
         }
-        for packet in std::mem::take(&mut self.ends[end].retransmit_queue) {
+        for packet in std::mem::take(&mut self.endpoints[end].retransmit_queue) {
             self.buffered_bytes -= packet.bytes();
             self.transmit_in_order(env, end, packet);
         }
@@ -79,7 +79,7 @@ impl Network {
     /// If a user timeout is set, schedules a check after that time of whether the peer is reading.
     /// Called when a send blocks on the window.
     pub(super) fn arm_window_probe(&mut self, env: &mut Env, end: usize) {
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         if let Some(timeout) = e.user_timeout.filter(|_| !e.probing_window) {
             e.probing_window = true;
             let at = env.now().saturating_add(timeout);
@@ -89,10 +89,10 @@ impl Network {
 
     /// Breaks the connection if its window is full and the peer has read nothing for the user timeout.
     pub(super) fn on_window_probe(&mut self, env: &mut Env, end: usize) {
-        let e = &mut self.ends[end];
+        let e = &mut self.endpoints[end];
         e.probing_window = false;
         let Some(timeout) = e.user_timeout.filter(|_| !e.send_queue.is_empty()) else { return };
-        let peer = &self.ends[self.ends[end].peer];
+        let peer = &self.endpoints[self.endpoints[end].peer];
         if peer.inbox.is_empty() || env.now() - peer.unread_since < timeout {
             return self.arm_window_probe(env, end);
         }

@@ -4,15 +4,15 @@ use host::arm::{Done, Ticket};
 use host::{Chunks, Class, Style, TrySendError};
 
 use super::Network;
-use super::endpoint::show_step;
+use super::endpoint::report_step;
 use super::link::Parked;
 use crate::Time;
 use crate::model::link::{Fate, Link as LinkModel};
 use crate::observe::Step;
-use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
-use crate::world::scheduler::Waits;
+use crate::world::scheduled_event::NetworkEvent;
+use crate::world::scheduler::WaitReason;
 
 impl Network {
     /// Submits a send request, which completes once the window has room for the message.
@@ -24,16 +24,16 @@ impl Network {
         class: Class,
         body: Chunks,
     ) -> Ticket {
-        if let Some(kind) = self.ends[end].send_error() {
+        if let Some(kind) = self.endpoints[end].send_error() {
             return env.scheduler.completed(host, Err(kind.into()));
         }
         let Some(body) = self.send_now(env, end, class, body) else {
             return env.scheduler.completed(host, Ok(Done::Unit));
         };
-        let packet = self.ends[end].packet(env, class, body);
-        let ticket = env.scheduler.request(host, Waits::Send(end));
+        let packet = self.endpoints[end].packet(env, class, body);
+        let ticket = env.scheduler.request(host, WaitReason::Send(end));
         self.buffered_bytes += packet.bytes();
-        self.ends[end].send_queue.push_back((Some(ticket), packet));
+        self.endpoints[end].send_queue.push_back((Some(ticket), packet));
         self.arm_window_probe(env, end);
         ticket
     }
@@ -45,7 +45,7 @@ impl Network {
         class: Class,
         body: Chunks,
     ) -> Result<(), TrySendError> {
-        if self.ends[end].send_error().is_some() {
+        if self.endpoints[end].send_error().is_some() {
             return Err(TrySendError::Closed);
         }
         self.send_now(env, end, class, body).map_or(Ok(()), |_| Err(TrySendError::Full))
@@ -59,12 +59,16 @@ impl Network {
         class: Class,
         body: Chunks,
     ) -> Option<Chunks> {
-        if self.message_faults > 0 && self.is_filtered(env, end, class) {
-            let packet = self.ends[end].packet(env, class, body);
-            show_step(env, &packet, Step::Lost("a fault dropped it because of its message class"));
+        if self.message_fault_count > 0 && self.is_filtered(env, end, class) {
+            let packet = self.endpoints[end].packet(env, class, body);
+            report_step(
+                env,
+                &packet,
+                Step::Lost("a fault dropped it because of its message class"),
+            );
             return None;
         }
-        let e = &self.ends[end];
+        let e = &self.endpoints[end];
         if e.style == Style::Datagram {
             let packet = e.packet(env, class, body);
             self.transmit_datagram(env, end, packet);
@@ -80,12 +84,12 @@ impl Network {
 
     /// Sends the queued packets that the window has room for.
     pub(super) fn flush(&mut self, env: &mut Env, end: usize) {
-        while let Some((_, packet)) = self.ends[end].send_queue.front() {
-            if !self.ends[end].window_has_room(env, packet.bytes()) {
+        while let Some((_, packet)) = self.endpoints[end].send_queue.front() {
+            if !self.endpoints[end].window_has_room(env, packet.bytes()) {
                 return;
             }
             let (ticket, packet) =
-                self.ends[end].send_queue.pop_front().expect("the queue has a front element");
+                self.endpoints[end].send_queue.pop_front().expect("the queue has a front element");
             self.buffered_bytes -= packet.bytes();
             self.send_on_stream(env, end, packet);
             if let Some(ticket) = ticket {
@@ -96,8 +100,8 @@ impl Network {
 
     /// Charges a packet to the window, and sends it.
     pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        self.ends[end].in_flight += packet.bytes();
-        if self.ends[end].replay.is_some() {
+        self.endpoints[end].in_flight += packet.bytes();
+        if self.endpoints[end].replay.is_some() {
             self.record_for_replay(end, &packet);
         }
         self.transmit_in_order(env, end, packet);
@@ -105,7 +109,7 @@ impl Network {
 
     /// Transmits a packet of a stream, or queues it after those that wait for retransmission.
     pub(super) fn transmit_in_order(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        if self.ends[end].retransmit_queue.is_empty() {
+        if self.endpoints[end].retransmit_queue.is_empty() {
             self.transmit(env, end, packet);
         } else {
             self.retransmit_later(env, end, packet);
@@ -113,23 +117,23 @@ impl Network {
     }
 
     pub(super) fn transmit(&mut self, env: &mut Env, end: usize, mut packet: Packet) {
-        if !self.is_carried(env, end) {
+        if !self.can_transmit(env, end) {
             return self.retransmit_later(env, end, packet);
         }
-        let route = self.ends[end].route();
+        let route = self.endpoints[end].route();
         let link = &mut self.links[route];
         if link.is_held() {
             return self.park(env, end, packet);
         }
-        let timeout_ns = |env: &Env| self.ends[end].timeout_ns(env);
+        let timeout_ns = |env: &Env| self.endpoints[end].timeout_ns(env);
         match link.transmit(env, route, packet.bytes(), timeout_ns) {
             Some(Fate::Arrives(at)) => {
-                let late = match self.message_faults {
+                let late = match self.message_fault_count {
                     0 => 0,
                     _ => self.inject_into_stream(env, end, &mut packet),
                 };
-                let at = LinkModel::in_order(at, late, self.ends[end].last_arrival);
-                self.ends[end].last_arrival = at;
+                let at = LinkModel::in_order(at, late, self.endpoints[end].last_arrival);
+                self.endpoints[end].last_arrival = at;
                 self.schedule_arrival(env, end, at, packet);
             }
             Some(Fate::Held | Fate::Lost) => self.retransmit_later(env, end, packet),
@@ -138,43 +142,43 @@ impl Network {
     }
 
     pub(super) fn transmit_datagram(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        let route = self.ends[end].route();
-        if !self.is_carried(env, end) {
-            show_step(
+        let route = self.endpoints[end].route();
+        if !self.can_transmit(env, end) {
+            report_step(
                 env,
                 &packet,
                 Step::Lost("the link was partitioned, or the host had no power"),
             );
-            return self.links[route].count_blocked(env, self.ends[end].forgotten.latest());
+            return self.links[route].count_blocked(env, self.endpoints[end].forgotten.latest());
         }
         if self.links[route].is_held() {
             return self.park(env, end, packet);
         }
         match self.links[route].transmit_datagram(env, route, packet.bytes()) {
-            Fate::Arrives(at) if self.message_faults > 0 => {
+            Fate::Arrives(at) if self.message_fault_count > 0 => {
                 self.inject_into_datagram(env, end, at, packet);
             }
             Fate::Arrives(at) => self.deliver_datagram(env, end, at, packet),
             Fate::Held | Fate::Lost => {
-                show_step(env, &packet, Step::Lost("packet loss on the link"))
+                report_step(env, &packet, Step::Lost("packet loss on the link"))
             }
         }
     }
 
     pub(super) fn deliver_datagram(&mut self, env: &mut Env, end: usize, at: Time, packet: Packet) {
-        self.ends[end].last_arrival = self.ends[end].last_arrival.max(at);
+        self.endpoints[end].last_arrival = self.endpoints[end].last_arrival.max(at);
         self.schedule_arrival(env, end, at, packet);
     }
 
     fn schedule_arrival(&mut self, env: &mut Env, end: usize, at: Time, packet: Packet) {
         self.buffered_bytes += packet.bytes();
-        env.scheduler.schedule(at, NetworkEvent::Arrive { end: self.ends[end].peer, packet });
+        env.scheduler.schedule(at, NetworkEvent::Arrive { end: self.endpoints[end].peer, packet });
     }
 
     /// Buffers a packet on a held link.
     fn park(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        show_step(env, &packet, Step::Held);
-        let link = &mut self.links[self.ends[end].route()];
+        report_step(env, &packet, Step::Held);
+        let link = &mut self.links[self.endpoints[end].route()];
         link.count_blocked(env, None);
         self.buffered_bytes += packet.bytes();
         link.park(Parked::Packet(end, packet));

@@ -4,7 +4,7 @@
 //! never cancelled, so the alarm of a dropped event causes a spurious wake-up. `crate::ready`
 //! decides which ready task runs next.
 
-mod agenda;
+mod event_queue;
 mod requests;
 mod task;
 
@@ -15,13 +15,13 @@ use std::task::{Poll, Waker};
 use host::Mono;
 use host::arm::{Done, Ticket};
 
-use super::due::{Due, EngineEvent};
+use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{READY, Ready, Runner};
-use agenda::Agenda;
+use crate::ready::{READY, RunQueue, Runner};
+use event_queue::EventQueue;
 use requests::Requests;
-pub(crate) use requests::{Freed, Waiting, Waits};
+pub(crate) use requests::{FreedRequest, PendingRequest, WaitReason};
 pub(crate) use task::{Body, Task};
 
 /// The tasks of one host.
@@ -40,12 +40,12 @@ pub(crate) struct Scheduler {
     /// Set between executor steps while madsim tasks may run, because madsim then advances the
     /// time.
     madsim_clock: Option<MadsimClock>,
-    agenda: Agenda,
+    queue: EventQueue,
     /// The engine's wake-up times, in descending order.
     alarms: Vec<Time>,
     /// An event scheduled before this time needs a new alarm. No alarm is needed before the
     /// engine's first step.
-    armed: Time,
+    armed_at: Time,
     requests: Requests,
     /// Indexed by task id.
     tasks: Vec<Task>,
@@ -70,16 +70,16 @@ impl Scheduler {
     }
 
     #[inline]
-    pub fn schedule(&mut self, at: Time, due: impl Into<Due>) {
-        self.agenda.push(at, due.into());
-        if at < self.armed {
+    pub fn schedule(&mut self, at: Time, event: impl Into<ScheduledEvent>) {
+        self.queue.push(at, event.into());
+        if at < self.armed_at {
             self.arm_engine(at);
         }
     }
 
     #[inline]
-    pub fn schedule_in(&mut self, ns: Time, due: impl Into<Due>) {
-        self.schedule(self.now + ns, due);
+    pub fn schedule_in(&mut self, ns: Time, event: impl Into<ScheduledEvent>) {
+        self.schedule(self.now + ns, event);
     }
 
     /// Makes the engine check now whether the run should enter another phase or end.
@@ -88,7 +88,7 @@ impl Scheduler {
     }
 
     fn arm_engine(&mut self, at: Time) {
-        self.armed = at;
+        self.armed_at = at;
         if at <= self.now {
             return Runner::ENGINE.wake();
         }
@@ -100,7 +100,7 @@ impl Scheduler {
 
     /// Lets events wake the engine from now on. Called at the start of the engine's first step.
     pub fn enable_alarms(&mut self) {
-        self.armed = Time::MAX;
+        self.armed_at = Time::MAX;
     }
 
     /// The engine's next wake-up time.
@@ -135,41 +135,41 @@ impl Scheduler {
     fn catch_up(&mut self) {
         let now = self.madsim_clock.as_ref().map_or(0, MadsimClock::now);
         self.advance_to(now.max(self.now));
-        READY.with_borrow_mut(Ready::wake_executor);
+        READY.with_borrow_mut(RunQueue::wake_executor);
     }
 
     /// Removes and returns the next due event, with its scheduled time. If no event is due, arms
     /// the engine's alarm.
-    pub fn pop_due(&mut self) -> Option<(Time, Due)> {
-        match self.agenda.next() {
-            Some(at) if at <= self.now => return self.agenda.pop(),
+    pub fn pop_due(&mut self) -> Option<(Time, ScheduledEvent)> {
+        match self.queue.next() {
+            Some(at) if at <= self.now => return self.queue.pop(),
             Some(at) => self.arm_engine(at),
-            None => self.armed = Time::MAX,
+            None => self.armed_at = Time::MAX,
         }
         None
     }
 
     /// Drops all scheduled events of planned faults.
     pub fn drop_plan(&mut self) {
-        self.agenda.drop_bookkeeping(Due::is_of_plan);
+        self.queue.drop_bookkeeping(ScheduledEvent::is_fault_event);
     }
 
     /// Drops the planned faults that have not begun.
-    pub fn drop_fires(&mut self) {
-        self.agenda.drop_bookkeeping(Due::is_fire);
+    pub fn drop_unstarted_faults(&mut self) {
+        self.queue.drop_bookkeeping(ScheduledEvent::is_fire);
     }
 
     /// Whether only the simulator's own bookkeeping events are scheduled.
     pub fn is_idle(&self) -> bool {
-        self.agenda.has_only_bookkeeping()
+        self.queue.has_only_bookkeeping()
     }
 }
 
 /// Requests.
 impl Scheduler {
     /// Creates a pending request for the current task.
-    pub fn request(&mut self, host: usize, waits: Waits) -> Ticket {
-        self.requests.open(host, self.current.unwrap_or(u64::MAX), waits)
+    pub fn request(&mut self, host: usize, reason: WaitReason) -> Ticket {
+        self.requests.open(host, self.current.unwrap_or(u64::MAX), reason)
     }
 
     /// Creates a request that is already complete.
@@ -193,7 +193,7 @@ impl Scheduler {
     /// Schedules the completion of a new request after `ns`.
     pub(super) fn complete_in(&mut self, ns: Time, ticket: Ticket, done: Done) {
         self.requests.store_outcome(ticket, done);
-        self.schedule_in(ns, Due::Complete(ticket));
+        self.schedule_in(ns, ScheduledEvent::Complete(ticket));
     }
 
     /// Completes a request whose delay from [`Scheduler::complete_in`] has elapsed.
@@ -212,14 +212,14 @@ impl Scheduler {
     }
 
     #[inline]
-    pub(super) fn free_request(&mut self, ticket: Ticket) -> Option<Freed> {
+    pub(super) fn free_request(&mut self, ticket: Ticket) -> Option<FreedRequest> {
         self.requests.free(ticket)
     }
 
     /// The host and the deadline of a pending sleep.
     pub(super) fn sleeper(&self, ticket: Ticket) -> Option<(usize, Mono)> {
         match self.requests.waiting(ticket)? {
-            Waiting { host, waits: Waits::Sleep(until), .. } => Some((host, until)),
+            PendingRequest { host, reason: WaitReason::Sleep(until), .. } => Some((host, until)),
             _ => None,
         }
     }
@@ -231,7 +231,7 @@ impl Scheduler {
         for index in 0..self.requests.slots() {
             let ticket = self.requests.ticket_at(index);
             if let Some((_, until)) = self.sleeper(ticket).filter(|(owner, _)| *owner == host) {
-                self.schedule(expiry(until).max(self.now), Due::Timer(ticket));
+                self.schedule(expiry(until).max(self.now), ScheduledEvent::Timer(ticket));
                 sleeps += 1;
             }
         }
@@ -239,10 +239,10 @@ impl Scheduler {
     }
 
     /// All pending requests that a task is waiting for.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = Waiting> {
+    pub(super) fn waiting(&self) -> impl Iterator<Item = PendingRequest> {
         let tickets = (0..self.requests.slots()).map(|index| self.requests.ticket_at(index));
         let all = tickets.filter_map(|ticket| self.requests.waiting(ticket));
-        all.filter(|request| !matches!(request.waits, Waits::Block(_)))
+        all.filter(|request| !matches!(request.reason, WaitReason::Block(_)))
     }
 }
 
@@ -287,8 +287,8 @@ impl Scheduler {
         body: impl FnOnce(Runner) -> Body,
     ) -> u64 {
         let id = self.tasks.len() as u64;
-        READY.with_borrow_mut(|ready| ready.admit(Runner::of(id)));
-        self.tasks.push(Task::new(host, thread, name, body(Runner::of(id))));
+        READY.with_borrow_mut(|ready| ready.add_task(Runner::for_task(id)));
+        self.tasks.push(Task::new(host, thread, name, body(Runner::for_task(id))));
         self.hosts[host].alive.insert(id);
         self.hosts[host].spawned += 1;
         id
@@ -314,7 +314,7 @@ impl Scheduler {
         if self.tasks.get(id as usize).is_none_or(Task::is_done) {
             return self.completed(host, Ok(Done::Unit));
         }
-        let ticket = self.request(host, Waits::Join(id));
+        let ticket = self.request(host, WaitReason::Join(id));
         self.task_mut(id).add_joiner(ticket);
         ticket
     }
@@ -332,7 +332,7 @@ impl Scheduler {
     /// the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
         self.discarded.extend(self.tasks[id as usize].take_body());
-        Runner::of(id).wake();
+        Runner::for_task(id).wake();
     }
 
     pub fn has_discarded(&self) -> bool {
@@ -361,9 +361,9 @@ impl Scheduler {
     }
 
     /// Cancels the pending panics that `plan_entry` has injected into the host's tasks.
-    pub fn cancel_injected_panics(&mut self, host: usize, line: usize) {
+    pub fn cancel_injected_panics(&mut self, host: usize, plan_entry: usize) {
         for id in &self.hosts[host].alive {
-            self.tasks[*id as usize].cancel_injected_panic(line);
+            self.tasks[*id as usize].cancel_injected_panic(plan_entry);
         }
     }
 }

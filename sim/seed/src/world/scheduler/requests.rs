@@ -12,10 +12,10 @@ use crate::ready::Runner;
 
 /// The reason why a request is pending. Deadlock reports include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Waits {
+pub(crate) enum WaitReason {
     Sleep(Mono),
     Disk,
-    Dial,
+    Connect,
     Accept,
     Send(usize),
     Recv(usize),
@@ -30,27 +30,27 @@ pub(crate) enum Waits {
 
 /// A request that has not completed.
 #[derive(Clone, Copy)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingRequest {
     pub host: usize,
     pub task: u64,
-    pub waits: Waits,
+    pub reason: WaitReason,
 }
 
 /// The state of a freed request that the caller has to clean up.
-pub(crate) struct Freed {
+pub(crate) struct FreedRequest {
     pub host: usize,
     pub task: u64,
     /// `None` if the request had completed.
-    pub waits: Option<Waits>,
+    pub reason: Option<WaitReason>,
     /// The thread that the request held.
-    pub holds: Option<u32>,
+    pub held_thread: Option<u32>,
 }
 
 #[derive(Default)]
 enum State {
     #[default]
     Free,
-    Waiting(Waits),
+    Waiting(WaitReason),
     Done(io::Result<Done>),
 }
 
@@ -71,18 +71,23 @@ struct Slot {
     stored: Option<Done>,
     state: State,
     /// The thread that is held until the slot is freed.
-    holds: Option<u32>,
+    held_thread: Option<u32>,
 }
 
 impl Slot {
     #[inline]
-    fn free(&mut self) -> Freed {
+    fn free(&mut self) -> FreedRequest {
         self.generation = self.generation.wrapping_add(1);
         self.waiter = None;
         self.stored = None;
-        let waits = if let State::Waiting(waits) = self.state { Some(waits) } else { None };
+        let reason = if let State::Waiting(reason) = self.state { Some(reason) } else { None };
         self.state = State::Free;
-        Freed { host: self.host, task: self.task, waits, holds: self.holds.take() }
+        FreedRequest {
+            host: self.host,
+            task: self.task,
+            reason,
+            held_thread: self.held_thread.take(),
+        }
     }
 }
 
@@ -98,12 +103,12 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn open(&mut self, host: usize, task: u64, waits: Waits) -> Ticket {
-        let holds = match waits {
-            Waits::Hold(thread) | Waits::Block(thread) => Some(thread),
+    pub fn open(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
+        let held_thread = match reason {
+            WaitReason::Hold(thread) | WaitReason::Block(thread) => Some(thread),
             _ => None,
         };
-        self.insert(host, task, State::Waiting(waits), holds)
+        self.insert(host, task, State::Waiting(reason), held_thread)
     }
 
     pub fn open_completed(&mut self, host: usize, task: u64, outcome: io::Result<Done>) -> Ticket {
@@ -111,7 +116,7 @@ impl Requests {
     }
 
     #[inline]
-    fn insert(&mut self, host: usize, task: u64, state: State, holds: Option<u32>) -> Ticket {
+    fn insert(&mut self, host: usize, task: u64, state: State, held_thread: Option<u32>) -> Ticket {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
             self.slots.len() - 1
@@ -120,7 +125,7 @@ impl Requests {
         slot.host = host;
         slot.task = task;
         slot.state = state;
-        slot.holds = holds;
+        slot.held_thread = held_thread;
         self.ticket_at(index)
     }
 
@@ -138,11 +143,11 @@ impl Requests {
         (u64::from(slot.generation) == ticket >> 32).then_some(slot)
     }
 
-    pub fn waiting(&self, ticket: Ticket) -> Option<Waiting> {
+    pub fn waiting(&self, ticket: Ticket) -> Option<PendingRequest> {
         let slot = self.slots.get(index_of(ticket))?;
         match slot.state {
-            State::Waiting(waits) if u64::from(slot.generation) == ticket >> 32 => {
-                Some(Waiting { host: slot.host, task: slot.task, waits })
+            State::Waiting(reason) if u64::from(slot.generation) == ticket >> 32 => {
+                Some(PendingRequest { host: slot.host, task: slot.task, reason })
             }
             _ => None,
         }
@@ -153,7 +158,7 @@ impl Requests {
         let slot = self.slot_mut(ticket).filter(|slot| matches!(slot.state, State::Waiting(_)))?;
         slot.state = State::Done(outcome);
         match slot.waiter.take()? {
-            Waiter::Task(id) => Runner::of(id).wake(),
+            Waiter::Task(id) => Runner::for_task(id).wake(),
             Waiter::Other(waker) => waker.wake(),
         }
         Some(slot.task)
@@ -188,7 +193,7 @@ impl Requests {
     }
 
     #[inline]
-    pub fn free(&mut self, ticket: Ticket) -> Option<Freed> {
+    pub fn free(&mut self, ticket: Ticket) -> Option<FreedRequest> {
         let freed = self.slot_mut(ticket)?.free();
         self.free.push(index_of(ticket));
         Some(freed)

@@ -6,14 +6,14 @@ use std::task::Waker;
 use host::arm::{BoxFuture, Ticket};
 
 use crate::Time;
-use crate::world::observation::Tap;
+use crate::world::observation::TracingWaker;
 
 /// The future and wakers needed to poll a task.
 pub(crate) struct Body {
     pub future: BoxFuture,
     pub waker: Waker,
     /// Set only if the run has an observer.
-    pub tap: Option<Arc<Tap>>,
+    pub tracing_waker: Option<Arc<TracingWaker>>,
 }
 
 /// A task. Its entry is kept after it ends, so ids are never reused.
@@ -31,7 +31,7 @@ pub(crate) struct Task {
     woken_by_kernel: bool,
     joiners: Vec<Ticket>,
     /// The plan entry that makes the task's next poll panic.
-    panic_line: Option<usize>,
+    panic_entry: Option<usize>,
     /// The virtual second of the last poll. `polls` counts the polls in that second.
     second: Time,
     polls: u64,
@@ -89,16 +89,16 @@ impl Task {
     }
 
     /// Makes the next poll panic, on behalf of a planned fault.
-    pub fn inject_panic(&mut self, line: usize) {
-        self.panic_line = Some(line);
+    pub fn inject_panic(&mut self, plan_entry: usize) {
+        self.panic_entry = Some(plan_entry);
     }
 
     pub fn take_injected_panic(&mut self) -> Option<usize> {
-        self.panic_line.take()
+        self.panic_entry.take()
     }
 
-    pub(super) fn cancel_injected_panic(&mut self, line: usize) {
-        self.panic_line.take_if(|own| *own == line);
+    pub(super) fn cancel_injected_panic(&mut self, plan_entry: usize) {
+        self.panic_entry.take_if(|own| *own == plan_entry);
     }
 
     /// Sets whether the task is waiting for its thread. Returns the previous value.

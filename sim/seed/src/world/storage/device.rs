@@ -10,9 +10,9 @@ use crate::event::KernelEvent;
 use crate::model::MILLION;
 use crate::model::files::{FileNo, SyncMark};
 use crate::model::overlaps::Overlaps;
-use crate::model::share::Share;
-use crate::world::due::Due;
+use crate::model::share::RoundRobin;
 use crate::world::env::Env;
+use crate::world::scheduled_event::ScheduledEvent;
 
 /// How long a device serves one I/O class before it switches to the next.
 const QUANTUM_NS: Time = 500_000;
@@ -57,12 +57,12 @@ pub(super) enum JobKind {
 #[derive(Default)]
 pub(crate) struct Device {
     /// The fair queue, keyed by host, class and lane.
-    share: Share<(usize, &'static str, u64)>,
+    queue: RoundRobin<(usize, &'static str, u64)>,
     /// The number of files that the device serves concurrently.
     lanes: u64,
     jobs: BTreeMap<u64, Job>,
     /// The time of the device's next scheduled event.
-    armed: Option<Time>,
+    next_event_at: Option<Time>,
     stalls: u32,
     stalled_at: Time,
     /// The last plan entry that stalled the device.
@@ -73,7 +73,7 @@ pub(crate) struct Device {
 
 impl Device {
     pub(super) fn new(lanes: u64) -> Device {
-        Device { share: Share::new(lanes as u32, QUANTUM_NS), lanes, ..Device::default() }
+        Device { queue: RoundRobin::new(lanes as u32, QUANTUM_NS), lanes, ..Device::default() }
     }
 
     pub(super) fn submit(
@@ -86,14 +86,14 @@ impl Device {
     ) {
         env.faults.count_effect((self.stalls > 0).then_some(self.stalled_by));
         env.faults.count_effect(self.slowdowns.latest());
-        self.share.submit(env.now(), (job.host, class, job.file % self.lanes), id, demand_ns);
+        self.queue.submit(env.now(), (job.host, class, job.file % self.lanes), id, demand_ns);
         self.jobs.insert(id, job);
     }
 
     /// Advances the device to `now`, and returns the ids of the jobs that have finished.
     pub(super) fn advance(&mut self, now: Time) -> Vec<u64> {
         let mut done = Vec::new();
-        self.share.advance(now, &mut done);
+        self.queue.advance(now, &mut done);
         done
     }
 
@@ -104,27 +104,27 @@ impl Device {
     /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this
     /// device's index.
     pub(super) fn arm(&mut self, env: &mut Env, index: usize) {
-        if let Some(at) = self.share.next()
-            && self.armed.is_none_or(|armed| at < armed || armed <= env.now())
+        if let Some(at) = self.queue.next()
+            && self.next_event_at.is_none_or(|armed| at < armed || armed <= env.now())
         {
-            self.armed = Some(at);
-            env.scheduler.schedule(at, Due::Device(index));
+            self.next_event_at = Some(at);
+            env.scheduler.schedule(at, ScheduledEvent::Device(index));
         }
     }
 
     pub(super) fn drop_jobs_of(&mut self, now: Time, host: usize) -> Vec<Job> {
-        let ids = self.share.drop_keys(now, |(owner, ..)| owner == host);
+        let ids = self.queue.drop_keys(now, |(owner, ..)| owner == host);
         let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
         assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
         dropped
     }
 
     /// Stops all progress, on behalf of a planned fault on `host`. Stalls nest.
-    pub fn stall(&mut self, env: &mut Env, host: usize, line: usize) {
+    pub fn stall(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
         self.stalls += 1;
-        self.stalled_by = line;
-        self.share.freeze(env.now());
-        env.faults.add_effects(line, self.jobs.len() as u64);
+        self.stalled_by = plan_entry;
+        self.queue.freeze(env.now());
+        env.faults.add_effects(plan_entry, self.jobs.len() as u64);
         if self.stalls == 1 {
             self.stalled_at = env.now();
             env.outbox.push(host, KernelEvent::DiskStalled);
@@ -138,31 +138,31 @@ impl Device {
         }
         let now = env.now();
         self.stalls -= 1;
-        self.share.thaw(now);
+        self.queue.thaw(now);
         if self.stalls == 0 {
-            self.armed = None;
+            self.next_event_at = None;
             env.outbox.push(host, KernelEvent::DiskGoesOn { ns: now - self.stalled_at });
         }
         true
     }
 
-    pub(super) fn set_slowdown(&mut self, env: &mut Env, line: usize, factor: Option<u64>) {
+    pub(super) fn set_slowdown(&mut self, env: &mut Env, plan_entry: usize, factor: Option<u64>) {
         if let Some(factor) = factor {
             // A fault on several hosts of a shared device counts each job only once.
-            if !self.slowdowns.has(line) {
-                env.faults.add_effects(line, self.jobs.len() as u64);
+            if !self.slowdowns.has(plan_entry) {
+                env.faults.add_effects(plan_entry, self.jobs.len() as u64);
             }
-            self.slowdowns.put(line, factor);
+            self.slowdowns.put(plan_entry, factor);
         } else {
-            self.slowdowns.take(line);
+            self.slowdowns.take(plan_entry);
         }
         let worst = self.slowdowns.all().max().unwrap_or(1).clamp(1, MILLION);
-        self.share.set_speed(env.now(), (MILLION / worst) as u32);
+        self.queue.set_speed(env.now(), (MILLION / worst) as u32);
     }
 
     /// The device's speed, in parts per million.
     #[cfg(test)]
     pub fn speed(&self) -> u32 {
-        self.share.speed()
+        self.queue.speed()
     }
 }

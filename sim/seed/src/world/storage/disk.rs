@@ -11,18 +11,18 @@ use host::arm::Done;
 use host::unit::Size;
 use host::{Chunks, Class, OpenMode, Rng};
 
-use super::io_faults::{IoFaults, SECTOR, Trouble, io_error};
+use super::io_faults::{IoFaultKind, IoFaults, SECTOR, io_error};
 use super::losses::Losses;
 use super::tearing::Tearing;
 use crate::Time;
-use crate::draw::Weather;
+use crate::draw::Jitter;
 use crate::event::KernelEvent;
-use crate::model::disk::{Cache, DiskLaw};
+use crate::model::disk::{Cache, DiskParams};
 use crate::model::files::{FileNo, Files, Survivor, SyncMark};
 use crate::model::latent::Cause;
 use crate::model::overlaps::Overlaps;
-use crate::world::due::Due;
 use crate::world::env::Env;
+use crate::world::scheduled_event::ScheduledEvent;
 
 /// The result of a power loss on one disk.
 pub(crate) struct PowerLoss {
@@ -42,7 +42,7 @@ pub(crate) struct Disk {
     /// The files whose pages are in the cache.
     cached: BTreeSet<FileNo>,
     writeback_armed: bool,
-    fsync_jitter: Weather,
+    fsync_jitter: Jitter,
     /// The bytes written by class, over all boots.
     written: BTreeMap<&'static str, u64>,
     io_faults: IoFaults,
@@ -58,11 +58,11 @@ pub(crate) struct Disk {
 
 /// File operations.
 impl Disk {
-    pub(super) fn new(host: usize, capacity: Size, law: &DiskLaw) -> Disk {
+    pub(super) fn new(host: usize, capacity: Size, params: &DiskParams) -> Disk {
         Disk {
             host,
             files: Files::new(capacity),
-            cache: Cache::new(law),
+            cache: Cache::new(params),
             io_faults: IoFaults::new(host),
             ..Disk::default()
         }
@@ -169,8 +169,8 @@ impl Disk {
         len: u64,
     ) -> Result<FileNo> {
         let file = self.file(handle)?;
-        if let Some(line) = self.files.unreadable(file, offset, len) {
-            env.faults.add_effects(line, 1);
+        if let Some(plan_entry) = self.files.unreadable(file, offset, len) {
+            env.faults.add_effects(plan_entry, 1);
             self.losses.note_corrupt_read();
             env.note("bad_sector", env.hosts.identity(self.host), file);
             return Err(io_error());
@@ -224,8 +224,8 @@ impl Disk {
     }
 
     /// Returns the duration of a device job of this host, including slowdowns from I/O faults.
-    pub(super) fn prolong(&mut self, env: &mut Env, demand_ns: Time) -> Time {
-        self.io_faults.prolong(env, demand_ns)
+    pub(super) fn apply_slowdown(&mut self, env: &mut Env, demand_ns: Time) -> Time {
+        self.io_faults.apply_slowdown(env, demand_ns)
     }
 }
 
@@ -265,7 +265,7 @@ impl Disk {
             && let Some(at) = self.cache.writeback_next(env.now())
         {
             self.writeback_armed = true;
-            env.scheduler.schedule(at, Due::Writeback(self.host));
+            env.scheduler.schedule(at, ScheduledEvent::Writeback(self.host));
         }
     }
 
@@ -310,10 +310,11 @@ impl Disk {
         self.cached.clear();
         self.files.settle(env.now());
         let identity = env.hosts.identity(self.host);
-        let draws = env.draws;
+        let streams = env.draws;
         let mut torn_sectors = 0;
-        let mut fates = tearing.map(|t| (t.sector, t.fates(draws, identity, &mut torn_sectors)));
-        let tear = fates.as_mut().map(|(sector, fates)| (*sector, fates as _));
+        let mut outcomes =
+            tearing.map(|t| (t.sector, t.sector_outcomes(streams, identity, &mut torn_sectors)));
+        let tear = outcomes.as_mut().map(|(sector, outcomes)| (*sector, outcomes as _));
         let io_faults = &mut self.io_faults;
         let survivors = match exact {
             Some(record) => self.files.power_loss_exact(record, tear),
@@ -333,16 +334,16 @@ impl Disk {
                 tear,
             ),
         };
-        drop(fates);
+        drop(outcomes);
         // The survivor without a path counts directory operations instead of bytes.
         let directory = survivors.iter().filter(|s| s.path.is_empty());
-        let names = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
-        self.io_faults.count_lost_dir_ops(env, names);
+        let lost_dir_ops = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
+        self.io_faults.count_lost_dir_ops(env, lost_dir_ops);
         self.losses.collect(env, self.host, &mut self.files);
         let files = || survivors.iter().filter(|s| !s.path.is_empty());
         let unsynced: u64 = files().map(|s| s.dirty_bytes).sum();
         let lost = unsynced - files().map(|s| s.kept_bytes).sum::<u64>();
-        env.outbox.push(self.host, KernelEvent::PowerLost { unsynced, lost, names });
+        env.outbox.push(self.host, KernelEvent::PowerLost { unsynced, lost, names: lost_dir_ops });
         PowerLoss { survivors, lost_bytes: lost, torn_sectors }
     }
 
@@ -360,13 +361,13 @@ impl Disk {
 /// Disk faults. `plan_entry` is the index of the planned fault.
 impl Disk {
     /// Leaves room for only `room` more bytes.
-    pub fn fill(&mut self, line: usize, room: Size) {
-        self.limits.put(line, self.files.used().saturating_add(room.0));
+    pub fn fill(&mut self, plan_entry: usize, room: Size) {
+        self.limits.put(plan_entry, self.files.used().saturating_add(room.0));
         self.files.set_limit(self.limits.all().min());
     }
 
-    pub fn unfill(&mut self, line: usize) {
-        self.limits.take(line);
+    pub fn unfill(&mut self, plan_entry: usize) {
+        self.limits.take(plan_entry);
         self.files.set_limit(self.limits.all().min());
     }
 
@@ -375,41 +376,41 @@ impl Disk {
     pub fn begin_io_fault(
         &mut self,
         env: &Env,
-        line: usize,
+        plan_entry: usize,
         key: u64,
         prefix: &str,
-        kind: Trouble,
+        kind: IoFaultKind,
     ) {
-        self.io_faults.begin(env, line, key, prefix, kind);
+        self.io_faults.begin(env, plan_entry, key, prefix, kind);
     }
 
-    pub fn end_io_fault(&mut self, line: usize) {
-        self.io_faults.end(&mut self.files, line);
+    pub fn end_io_fault(&mut self, plan_entry: usize) {
+        self.io_faults.end(&mut self.files, plan_entry);
     }
 
-    pub fn begin_wipe(&mut self, line: usize) {
-        self.wipes.put(line, ());
+    pub fn begin_wipe(&mut self, plan_entry: usize) {
+        self.wipes.put(plan_entry, ());
     }
 
     /// Ends a wipe. Returns whether the plan entry had wiped this disk.
-    pub fn end_wipe(&mut self, line: usize) -> bool {
-        self.wipes.take(line).is_some()
+    pub fn end_wipe(&mut self, plan_entry: usize) -> bool {
+        self.wipes.take(plan_entry).is_some()
     }
 
-    pub fn back_up(&mut self, line: usize) {
-        self.backups.push((line, self.files.copy()));
+    pub fn back_up(&mut self, plan_entry: usize) {
+        self.backups.push((plan_entry, self.files.copy()));
     }
 
-    pub fn take_backup(&mut self, line: usize) -> Option<Files> {
-        let index = self.backups.iter().position(|(owner, _)| *owner == line)?;
+    pub fn take_backup(&mut self, plan_entry: usize) -> Option<Files> {
+        let index = self.backups.iter().position(|(owner, _)| *owner == plan_entry)?;
         Some(self.backups.remove(index).1)
     }
 
     /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
     /// sectors.
-    pub fn corruptible(&self, prefix: &str, spares_end: bool) -> Vec<(FileNo, u64)> {
+    pub fn corruptible(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
         let sectors = |path: String| {
-            let sectors = self.files.sound_len(&path, spares_end) / SECTOR;
+            let sectors = self.files.sound_len(&path, exclude_tail) / SECTOR;
             Some((self.files.find(&path).filter(|_| sectors > 0)?, sectors))
         };
         self.files.list(prefix).into_iter().filter_map(sectors).collect()
@@ -420,17 +421,17 @@ impl Disk {
     pub fn corrupt(
         &mut self,
         env: &mut Env,
-        among: &[(FileNo, u64)],
+        candidates: &[(FileNo, u64)],
         count: u64,
         unreadable: bool,
         cause: Cause,
         rng: &mut Rng,
     ) {
-        let total = among.iter().map(|(_, sectors)| sectors).sum();
+        let total = candidates.iter().map(|(_, sectors)| sectors).sum();
         for _ in 0..count {
             let mut sector = rng.below(total);
             let seed = rng.bits();
-            let hit = among.iter().find(|(_, sectors)| {
+            let hit = candidates.iter().find(|(_, sectors)| {
                 let here = sector < *sectors;
                 sector -= if here { 0 } else { *sectors };
                 here

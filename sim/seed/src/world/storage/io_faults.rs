@@ -20,7 +20,7 @@ use super::losses::Losses;
 use crate::Time;
 use crate::draw::mix;
 use crate::model::files::{FileNo, Files, SyncMark};
-use crate::model::latent::{Cause, Counts, Shows};
+use crate::model::latent::{Cause, DamageKind, DamageVisibility};
 use crate::world::env::Env;
 
 /// The unit of corruption and of misdirected writes, in bytes.
@@ -32,7 +32,7 @@ pub(super) const SECTOR: u64 = 512;
 /// This enum is released and exhaustive, so a new kind of fault needs a separate method on
 /// `Control`.
 #[derive(Clone, Copy, Debug)]
-pub enum Trouble {
+pub enum IoFaultKind {
     /// Reads fail.
     ReadError(Ratio),
     /// Writes fail without writing anything.
@@ -52,9 +52,9 @@ pub enum Trouble {
         synced: bool,
     },
     /// Writes never reach the device.
-    LoseWrite(Ratio, Shows),
+    LoseWrite(Ratio, DamageVisibility),
     /// Writes go to the wrong location.
-    Misdirect(Ratio, Shows),
+    Misdirect(Ratio, DamageVisibility),
     /// The device alternates between slow and normal periods. Each period lasts between a tenth of
     /// its maximum duration and the maximum.
     Episodes {
@@ -67,28 +67,28 @@ pub enum Trouble {
     },
 }
 
-impl Trouble {
+impl IoFaultKind {
     /// Whether this fault can make the host lose durable data without a trace.
-    pub(crate) fn forgets(self) -> bool {
-        use Trouble::{LoseWrite, Misdirect, NamesLost, SyncLies};
+    pub(crate) fn loses_data_silently(self) -> bool {
+        use IoFaultKind::{LoseWrite, Misdirect, NamesLost, SyncLies};
         matches!(self, SyncLies(_) | NamesLost { synced: true } | LoseWrite(..) | Misdirect(..))
     }
 
-    fn lies_about_directory(self) -> bool {
-        matches!(self, Trouble::SyncLies(_) | Trouble::NamesLost { synced: true })
+    fn fakes_dir_fsync(self) -> bool {
+        matches!(self, IoFaultKind::SyncLies(_) | IoFaultKind::NamesLost { synced: true })
     }
 }
 
 /// One planned fault on operations on paths that begin with `prefix`.
 struct IoFault {
-    line: usize,
+    plan_entry: usize,
     /// The key of the fault's per-operation samples.
     key: u64,
     /// The random stream for sequential samples: slow periods, and the directory operations that
     /// survive a power loss.
     rng: Rng,
     prefix: String,
-    kind: Trouble,
+    kind: IoFaultKind,
     /// For `Episodes`: when the current period ends, and its slowdown factor.
     period: (Time, u64),
 }
@@ -97,12 +97,12 @@ impl IoFault {
     /// Returns the slowdown factor of a job that begins now. The factor depends only on the time,
     /// not on the workload.
     fn factor_at(&mut self, now: Time) -> u64 {
-        let Trouble::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
+        let IoFaultKind::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
         while self.period.0 <= now {
             let slow = self.period.1 == 1;
-            let times = if slow { self.rng.between(factor.0, factor.1) } else { 1 };
-            let most = if slow { slow_ns } else { well_ns };
-            self.period = (self.period.0 + self.rng.between(most / 10, most).max(1), times);
+            let slowdown = if slow { self.rng.between(factor.0, factor.1) } else { 1 };
+            let max_ns = if slow { slow_ns } else { well_ns };
+            self.period = (self.period.0 + self.rng.between(max_ns / 10, max_ns).max(1), slowdown);
         }
         self.period.1
     }
@@ -130,22 +130,39 @@ impl IoFaults {
         IoFaults { host, ..IoFaults::default() }
     }
 
-    pub fn begin(&mut self, env: &Env, line: usize, key: u64, prefix: &str, kind: Trouble) {
+    pub fn begin(
+        &mut self,
+        env: &Env,
+        plan_entry: usize,
+        key: u64,
+        prefix: &str,
+        kind: IoFaultKind,
+    ) {
         let rng = env.draws.stream("astray", key, env.hosts.identity(self.host));
         // A normal period ends now, so `Episodes` begins with a slow one.
         let period = (env.now(), 1);
-        self.faults.push(IoFault { line, key, rng, prefix: prefix.to_string(), kind, period });
+        self.faults.push(IoFault {
+            plan_entry,
+            key,
+            rng,
+            prefix: prefix.to_string(),
+            kind,
+            period,
+        });
     }
 
     /// Ends a plan entry's fault. Data whose fsync was faked becomes durable, unless another fault
     /// still fakes fsyncs.
-    pub fn end(&mut self, files: &mut Files, line: usize) {
-        let Some(index) = self.faults.iter().position(|fault| fault.line == line) else { return };
+    pub fn end(&mut self, files: &mut Files, plan_entry: usize) {
+        let Some(index) = self.faults.iter().position(|fault| fault.plan_entry == plan_entry)
+        else {
+            return;
+        };
         self.faults.remove(index);
-        if !self.faults.iter().any(|fault| matches!(fault.kind, Trouble::SyncLies(_))) {
+        if !self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_))) {
             files.settle(Time::MAX);
         }
-        if !self.faults.iter().any(|fault| fault.kind.lies_about_directory()) {
+        if !self.faults.iter().any(|fault| fault.kind.fakes_dir_fsync()) {
             files.settle_dir();
         }
     }
@@ -158,8 +175,8 @@ impl IoFaults {
         env: &Env,
         files: &Files,
         file: FileNo,
-        share: impl Fn(Trouble) -> Option<Ratio>,
-    ) -> Option<(usize, Trouble, Rng)> {
+        fraction: impl Fn(IoFaultKind) -> Option<Ratio>,
+    ) -> Option<(usize, IoFaultKind, Rng)> {
         if self.faults.is_empty() && self.broken.is_empty() {
             return None;
         }
@@ -169,34 +186,36 @@ impl IoFaults {
         self.last_operation = (ms, ordinal);
         let path = files.name(file).unwrap_or("");
         self.faults.iter().filter(|fault| path.starts_with(&fault.prefix)).find_map(|fault| {
-            let share = share(fault.kind)?;
+            let fraction = fraction(fault.kind)?;
             let mut rng =
                 env.draws.stream("astray_io", mix(fault.key, identity), ms << 24 | ordinal);
-            rng.chance(share.0).then_some((fault.line, fault.kind, rng))
+            rng.chance(fraction.0).then_some((fault.plan_entry, fault.kind, rng))
         })
     }
 
     /// Counts an injected error, adds it to the digest under `name`, and returns it.
-    fn fail(&self, env: &mut Env, line: usize, what: &str, file: FileNo) -> Result<()> {
+    fn fail(&self, env: &mut Env, plan_entry: usize, name: &str, file: FileNo) -> Result<()> {
         let now = env.now();
-        env.faults.add_effects(line, 1);
+        env.faults.add_effects(plan_entry, 1);
         env.hosts[self.host].note_error(now);
-        env.note(what, env.hosts.identity(self.host), file);
+        env.note(name, env.hosts.identity(self.host), file);
         Err(io_error())
     }
 
     pub fn check_read(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
-        let share = |kind| if let Trouble::ReadError(share) = kind { Some(share) } else { None };
-        match self.hit(env, files, file, share) {
-            Some((line, ..)) => self.fail(env, line, "read_error", file),
+        let fraction =
+            |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
+        match self.hit(env, files, file, fraction) {
+            Some((plan_entry, ..)) => self.fail(env, plan_entry, "read_error", file),
             None => Ok(()),
         }
     }
 
     pub fn check_write(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
-        let share = |kind| if let Trouble::WriteError(share) = kind { Some(share) } else { None };
-        match self.hit(env, files, file, share) {
-            Some((line, ..)) => self.fail(env, line, "write_error", file),
+        let fraction =
+            |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
+        match self.hit(env, files, file, fraction) {
+            Some((plan_entry, ..)) => self.fail(env, plan_entry, "write_error", file),
             None => Ok(()),
         }
     }
@@ -206,24 +225,32 @@ impl IoFaults {
         if changes == 0 {
             return;
         }
-        let share = |kind| match kind {
-            Trouble::LoseWrite(share, _) | Trouble::Misdirect(share, _) => Some(share),
+        let fraction = |kind| match kind {
+            IoFaultKind::LoseWrite(fraction, _) | IoFaultKind::Misdirect(fraction, _) => {
+                Some(fraction)
+            }
             _ => None,
         };
-        let Some((line, kind, mut rng)) = self.hit(env, files, file, share) else { return };
-        let (Trouble::LoseWrite(_, shows) | Trouble::Misdirect(_, shows)) = kind else { return };
-        let cause = Cause { line, shows, counts: Counts::Forgot };
+        let Some((plan_entry, kind, mut rng)) = self.hit(env, files, file, fraction) else {
+            return;
+        };
+        let (IoFaultKind::LoseWrite(_, shows) | IoFaultKind::Misdirect(_, shows)) = kind else {
+            return;
+        };
+        let cause = Cause { line: plan_entry, shows, counts: DamageKind::Forgot };
         env.note("astray", env.hosts.identity(self.host), file);
         let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
         files.lose_last(file, changes, cause);
-        if let (Trouble::Misdirect(..), Some(data)) = (kind, written) {
+        if let (IoFaultKind::Misdirect(..), Some(data)) = (kind, written) {
             self.misdirect(files, &data, cause, &mut rng);
         }
     }
 
     /// Writes the data at a random sector of the files that the fault applies to.
     fn misdirect(&self, files: &mut Files, data: &Chunks, cause: Cause, rng: &mut Rng) {
-        let Some(fault) = self.faults.iter().find(|fault| fault.line == cause.line) else { return };
+        let Some(fault) = self.faults.iter().find(|fault| fault.plan_entry == cause.line) else {
+            return;
+        };
         let paths = files.list(&fault.prefix);
         let found: Vec<FileNo> = paths.iter().filter_map(|path| files.find(path)).collect();
         let total: u64 = found.iter().map(|file| files.len(*file).div_ceil(SECTOR)).sum();
@@ -251,76 +278,78 @@ impl IoFaults {
         mark: SyncMark,
     ) -> Result<()> {
         let boot = env.hosts[self.host].boot();
-        if let Some(&(since, line)) = self.broken.get(&file)
+        if let Some(&(since, plan_entry)) = self.broken.get(&file)
             && since == boot
         {
-            return self.fail(env, line, "sync_error", file);
+            return self.fail(env, plan_entry, "sync_error", file);
         }
-        let share = |kind| match kind {
-            Trouble::SyncErrorClean(share)
-            | Trouble::SyncErrorReverts(share)
-            | Trouble::SyncErrorStays(share) => Some(share),
-            Trouble::SyncLies(_) => Some(Ratio(1_000_000)),
+        let fraction = |kind| match kind {
+            IoFaultKind::SyncErrorClean(fraction)
+            | IoFaultKind::SyncErrorReverts(fraction)
+            | IoFaultKind::SyncErrorStays(fraction) => Some(fraction),
+            IoFaultKind::SyncLies(_) => Some(Ratio(1_000_000)),
             _ => None,
         };
-        let Some((line, kind, _)) = self.hit(env, files, file, share) else {
+        let Some((plan_entry, kind, _)) = self.hit(env, files, file, fraction) else {
             files.sync_end(mark);
             return Ok(());
         };
         match kind {
-            Trouble::SyncLies(delay) => {
-                env.faults.add_effects(line, 1);
+            IoFaultKind::SyncLies(delay) => {
+                env.faults.add_effects(plan_entry, 1);
                 env.note("sync_lies", env.hosts.identity(self.host), file);
                 files.sync_lies(mark, delay.map_or(Time::MAX, |ns| env.now() + ns));
                 return Ok(());
             }
-            Trouble::SyncErrorClean(_) | Trouble::SyncErrorReverts(_) => {
-                let reverts = matches!(kind, Trouble::SyncErrorReverts(_));
-                let shows = if reverts { Shows::Now } else { Shows::PowerLoss };
-                files.sync_failed(mark, Cause { line, shows, counts: Counts::Told });
+            IoFaultKind::SyncErrorClean(_) | IoFaultKind::SyncErrorReverts(_) => {
+                let reverts = matches!(kind, IoFaultKind::SyncErrorReverts(_));
+                let shows =
+                    if reverts { DamageVisibility::Now } else { DamageVisibility::PowerLoss };
+                files
+                    .sync_failed(mark, Cause { line: plan_entry, shows, counts: DamageKind::Told });
                 losses.collect(env, self.host, files);
             }
-            _ => _ = self.broken.insert(file, (boot, line)),
+            _ => _ = self.broken.insert(file, (boot, plan_entry)),
         }
-        self.fail(env, line, "sync_error", file)
+        self.fail(env, plan_entry, "sync_error", file)
     }
 
     /// Handles a directory fsync that the device has finished.
     pub fn end_dir_fsync(&self, env: &mut Env, files: &mut Files, mark: SyncMark) {
-        match self.faults.iter().find(|fault| fault.kind.lies_about_directory()) {
+        match self.faults.iter().find(|fault| fault.kind.fakes_dir_fsync()) {
             None => files.sync_end(mark),
             Some(fault) => {
                 files.sync_lies(mark, Time::MAX);
-                env.faults.add_effects(fault.line, u64::from(files.believed_names() > 0));
+                env.faults.add_effects(fault.plan_entry, u64::from(files.believed_names() > 0));
             }
         }
     }
 
-    fn names_lost(&mut self) -> Option<&mut IoFault> {
-        self.faults.iter_mut().find(|fault| matches!(fault.kind, Trouble::NamesLost { .. }))
+    fn dir_ops_fault(&mut self) -> Option<&mut IoFault> {
+        self.faults.iter_mut().find(|fault| matches!(fault.kind, IoFaultKind::NamesLost { .. }))
     }
 
     /// Returns how many of `n` directory operations survive a power loss, or `None` if no
     /// `NamesLost` fault is active.
     pub fn dir_ops_kept(&mut self, n: u64) -> Option<u64> {
-        Some(self.names_lost()?.rng.below(n.max(1)))
+        Some(self.dir_ops_fault()?.rng.below(n.max(1)))
     }
 
     /// Counts the directory operations that a power loss has undone as effects of the `NamesLost`
     /// fault.
     pub fn count_lost_dir_ops(&mut self, env: &mut Env, count: u64) {
-        if let Some(fault) = self.names_lost() {
-            env.faults.add_effects(fault.line, count);
+        if let Some(fault) = self.dir_ops_fault() {
+            env.faults.add_effects(fault.plan_entry, count);
         }
     }
 
     /// Returns the duration of a device job that would take `demand_ns` without faults.
-    pub fn prolong(&mut self, env: &mut Env, demand_ns: Time) -> Time {
+    pub fn apply_slowdown(&mut self, env: &mut Env, demand_ns: Time) -> Time {
         let mut worst = (1, None);
         for fault in &mut self.faults {
             let factor = fault.factor_at(env.now());
             if factor > worst.0 {
-                worst = (factor, Some(fault.line));
+                worst = (factor, Some(fault.plan_entry));
             }
         }
         env.faults.count_effect(worst.1);

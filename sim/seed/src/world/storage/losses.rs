@@ -9,10 +9,10 @@ use crate::world::env::Env;
 #[derive(Default)]
 pub(crate) struct Losses {
     damaged: bool,
-    forgot: bool,
+    lost_silently: bool,
     /// Some of the loss cannot be detected by any read: directory entries, file tails or the whole
     /// disk are missing.
-    gone: bool,
+    has_missing_data: bool,
     /// The current boot has read corrupt data.
     read_corrupt: bool,
 }
@@ -24,13 +24,13 @@ impl Losses {
     }
 
     /// Whether durable bytes or directory entries are lost without a trace.
-    pub fn has_forgotten(&self) -> bool {
-        self.forgot
+    pub fn has_silent_loss(&self) -> bool {
+        self.lost_silently
     }
 
     /// Whether the node may refuse to serve from this disk.
     pub fn justify_refusal(&self) -> bool {
-        self.read_corrupt || self.gone
+        self.read_corrupt || self.has_missing_data
     }
 
     pub(super) fn note_corrupt_read(&mut self) {
@@ -44,23 +44,23 @@ impl Losses {
     /// Records that the whole disk was replaced, which also removes its damaged data.
     pub(super) fn note_replacement(&mut self) {
         self.damaged = false;
-        self.forgot = true;
-        self.gone = true;
+        self.lost_silently = true;
+        self.has_missing_data = true;
     }
 
     /// Takes the newly exposed damage from the host's files, counts it as fault effects, and emits
     /// an event.
     pub(super) fn collect(&mut self, env: &mut Env, host: usize, files: &mut Files) {
-        let toll = files.take_toll();
-        self.damaged |= toll.damaged;
-        self.forgot |= toll.forgot;
-        self.gone |= toll.gone;
-        for line in &toll.lines {
-            env.faults.add_effects(*line, 1);
+        let damage = files.take_toll();
+        self.damaged |= damage.damaged;
+        self.lost_silently |= damage.forgot;
+        self.has_missing_data |= damage.gone;
+        for plan_entry in &damage.lines {
+            env.faults.add_effects(*plan_entry, 1);
         }
-        if toll.damaged || toll.forgot {
-            let ranges = toll.lines.len() as u64;
-            env.outbox.push(host, KernelEvent::DiskHarmed { ranges, damaged: toll.damaged });
+        if damage.damaged || damage.forgot {
+            let ranges = damage.lines.len() as u64;
+            env.outbox.push(host, KernelEvent::DiskHarmed { ranges, damaged: damage.damaged });
         }
     }
 }

@@ -18,17 +18,17 @@ use std::io::Result;
 
 use host::arm::{Done, Ticket};
 use host::unit::nanos;
-use host::{Chunks, Class, Facts, OpenMode};
+use host::{Chunks, Class, DigestWriter, OpenMode};
 
 use super::env::Env;
-use super::faults::Moment;
-use super::scheduler::Waits;
+use super::faults::DiskEvent;
+use super::scheduler::WaitReason;
 use crate::Time;
-use crate::model::disk::DiskLaw;
+use crate::model::disk::DiskParams;
 use crate::model::files::FileNo;
 use device::{Device, Job, JobKind};
 use disk::Disk;
-pub use io_faults::Trouble;
+pub use io_faults::IoFaultKind;
 use locks::Locks;
 pub(crate) use tearing::Tearing;
 use volumes::Volumes;
@@ -36,7 +36,7 @@ use volumes::Volumes;
 /// The disks and devices of all hosts.
 #[derive(Default)]
 pub(crate) struct Storage {
-    law: DiskLaw,
+    params: DiskParams,
     /// Indexed by host.
     disks: Vec<Disk>,
     volumes: Volumes,
@@ -48,7 +48,7 @@ pub(crate) struct Storage {
 impl Storage {
     pub(super) fn new(env: &Env) -> Storage {
         let hardware = &env.profile.hardware;
-        let law = DiskLaw {
+        let params = DiskParams {
             write_bandwidth: hardware.disk_write_bandwidth,
             read_bandwidth: hardware.disk_read_bandwidth,
             op_ns: nanos(hardware.disk_operation),
@@ -58,9 +58,9 @@ impl Storage {
             dirty_limit: hardware.dirty_limit,
             writeback_after_ns: nanos(hardware.writeback_after),
         };
-        let disk = |host| Disk::new(host, hardware.disk_capacity, &law);
+        let disk = |host| Disk::new(host, hardware.disk_capacity, &params);
         let disks = (0..env.hosts.len()).map(disk).collect();
-        Storage { law, disks, volumes: Volumes::new(env), ..Storage::default() }
+        Storage { params, disks, volumes: Volumes::new(env), ..Storage::default() }
     }
 
     pub fn disk(&self, host: usize) -> &Disk {
@@ -88,14 +88,14 @@ impl Storage {
     }
 
     pub fn open(&mut self, host: usize, path: &str, mode: OpenMode) -> Result<Done> {
-        let locks = mode == OpenMode::Locked;
-        if locks {
+        let wants_lock = mode == OpenMode::Locked;
+        if wants_lock {
             self.locks.check_free(host, path)?;
         }
         let file = self.disks[host].open(path, mode, self.last_id + 1)?;
         let handle = self.next_id();
         self.volumes.place(host, path, file);
-        if locks {
+        if wants_lock {
             self.locks.lock(host, path, handle);
         }
         Ok(Done::File(handle))
@@ -110,7 +110,7 @@ impl Storage {
     pub fn rename(&mut self, env: &mut Env, host: usize, from: &str, to: &str) -> Result<Done> {
         volumes::check_same(from, to)?;
         self.disks[host].rename(from, to)?;
-        env.disk_moment(Moment::Renamed, host);
+        env.report_disk_event(DiskEvent::Renamed, host);
         Ok(Done::Unit)
     }
 
@@ -160,13 +160,13 @@ impl Storage {
         };
         env.note("write", file, bytes);
         let throttled = disk.add_dirty(env, file, bytes, class);
-        let ticket = env.scheduler.request(host, Waits::Disk);
+        let ticket = env.scheduler.request(host, WaitReason::Disk);
         if throttled {
             let bytes = disk.take_dirty(file);
             let job = Job { host, file, bytes, kind: JobKind::Throttled { ticket, done } };
-            self.submit_job(env, class.0, self.law.device_write_demand(bytes), job);
+            self.submit_job(env, class.0, self.params.device_write_demand(bytes), job);
         } else {
-            env.scheduler.complete_in(self.law.write_cost(bytes), ticket, done);
+            env.scheduler.complete_in(self.params.write_cost(bytes), ticket, done);
         }
         ticket
     }
@@ -188,8 +188,8 @@ impl Storage {
         };
         let bytes = disk.files().len(file).saturating_sub(offset).min(len);
         let cached = !direct && disk.is_cached(file);
-        let cost = self.law.read_cost(bytes, cached);
-        let ticket = env.scheduler.request(host, Waits::Disk);
+        let cost = self.params.read_cost(bytes, cached);
+        let ticket = env.scheduler.request(host, WaitReason::Disk);
         if cached {
             env.scheduler.complete_in(cost, ticket, Done::Data(disk.read(file, offset, len)));
         } else {
@@ -214,18 +214,18 @@ impl Storage {
         let sample = disk.sample_fsync(env);
         let mark = disk.begin_fsync(file);
         let bytes = disk.take_dirty(file);
-        let ticket = env.scheduler.request(host, Waits::Disk);
+        let ticket = env.scheduler.request(host, WaitReason::Disk);
         let kind = JobKind::Fsync { ticket, boot: env.hosts[host].boot(), mark };
-        let demand = self.law.sync_demand(bytes, sample);
+        let demand = self.params.sync_demand(bytes, sample);
         self.submit_job(env, class.0, demand, Job { host, file, bytes, kind });
         ticket
     }
 
     pub fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
         let disk = &mut self.disks[host];
-        let demand = self.law.sync_demand(0, disk.sample_fsync(env));
+        let demand = self.params.sync_demand(0, disk.sample_fsync(env));
         let mark = disk.begin_dir_fsync();
-        let ticket = env.scheduler.request(host, Waits::Disk);
+        let ticket = env.scheduler.request(host, WaitReason::Disk);
         let kind = JobKind::DirFsync { ticket, boot: env.hosts[host].boot(), mark };
         self.submit_job(env, "dir", demand, Job { host, file: 0, bytes: 0, kind });
         ticket
@@ -236,12 +236,12 @@ impl Storage {
     pub(super) fn writeback(&mut self, env: &mut Env, host: usize) {
         if let Some((file, bytes)) = self.disks[host].take_writeback(env) {
             let job = Job { host, file, bytes, kind: JobKind::Writeback };
-            self.submit_job(env, "writeback", self.law.device_write_demand(bytes), job);
+            self.submit_job(env, "writeback", self.params.device_write_demand(bytes), job);
         }
     }
 
     fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: Job) {
-        let demand_ns = self.disks[job.host].prolong(env, demand_ns);
+        let demand_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
         let id = self.next_id();
         let device = self.volumes.device_of(job.host, job.file);
         self.volumes[device].submit(env, id, class, demand_ns, job);
@@ -266,12 +266,12 @@ impl Storage {
                 let now = env.now();
                 env.stats.count_fsync();
                 env.digest.add(|buffer| {
-                    Facts::new(buffer).num(now).num(host as u64).num(bytes);
+                    DigestWriter::new(buffer).num(now).num(host as u64).num(bytes);
                 });
                 let same_boot = env.hosts[host].boot() == boot;
                 let outcome = if same_boot { disk.end_fsync(env, file, mark) } else { Ok(()) };
                 if outcome.is_ok() {
-                    env.disk_moment(Moment::Synced, host);
+                    env.report_disk_event(DiskEvent::Synced, host);
                 }
                 env.scheduler.complete(ticket, outcome.map(|()| Done::Unit));
             }
@@ -280,7 +280,7 @@ impl Storage {
                 if env.hosts[host].boot() == boot {
                     disk.end_dir_fsync(env, mark);
                 }
-                env.disk_moment(Moment::DirSynced, host);
+                env.report_disk_event(DiskEvent::DirSynced, host);
                 env.scheduler.complete(ticket, Ok(Done::Unit));
             }
             JobKind::Read { ticket, offset, len, direct } => {
@@ -317,8 +317,14 @@ impl Storage {
 
     /// Sets a plan entry's slowdown factor for the host's first device, or removes it if `factor`
     /// is `None`.
-    pub fn set_slowdown(&mut self, env: &mut Env, host: usize, line: usize, factor: Option<u64>) {
-        self.device_mut(host).set_slowdown(env, line, factor);
+    pub fn set_slowdown(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        plan_entry: usize,
+        factor: Option<u64>,
+    ) {
+        self.device_mut(host).set_slowdown(env, plan_entry, factor);
         self.advance_device(env, self.volumes.first_device(host));
     }
 }

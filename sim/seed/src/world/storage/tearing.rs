@@ -27,31 +27,31 @@ pub(crate) struct Tearing {
 impl Tearing {
     /// Returns a function that samples the outcome of each sector. Call it file by file, in
     /// ascending sector order.
-    pub(super) fn fates(
+    pub(super) fn sector_outcomes(
         self,
-        draws: Draws,
+        streams: Draws,
         host: u64,
         torn: &mut u64,
     ) -> impl FnMut(&str, u64) -> Sector {
-        let mut at: Option<(String, Rng)> = None;
+        let mut current: Option<(String, Rng)> = None;
         move |path, _| {
-            let rng = match &mut at {
+            let rng = match &mut current {
                 Some((last, rng)) if last == path => rng,
                 _ => {
                     let key = mix(host, xxh3_64(path.as_bytes()));
-                    let rng = draws.stream("torn", self.key, key);
-                    &mut at.insert((path.to_string(), rng)).1
+                    let rng = streams.stream("torn", self.key, key);
+                    &mut current.insert((path.to_string(), rng)).1
                 }
             };
-            let draw = rng.below(1_000_000) as u32;
+            let sample = rng.below(1_000_000) as u32;
             let seed = rng.bits();
-            let fate = match draw.checked_sub(self.missing.0) {
+            let outcome = match sample.checked_sub(self.missing.0) {
                 None => Sector::Missing,
                 Some(rest) if rest < self.garbage.0 => Sector::Garbage(seed),
                 Some(_) => Sector::There,
             };
-            *torn += u64::from(fate != Sector::There);
-            fate
+            *torn += u64::from(outcome != Sector::There);
+            outcome
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Volumes {
     /// The first device of each host.
     first: Vec<usize>,
     /// The additional devices, by host and volume name.
-    further: BTreeMap<(usize, String), usize>,
+    additional: BTreeMap<(usize, String), usize>,
     /// The device of each file that is on an additional device.
     files: BTreeMap<(usize, FileNo), usize>,
 }
@@ -44,8 +44,8 @@ impl Volumes {
         let hardware = &env.profile.hardware;
         let mut volumes = Volumes { lanes: hardware.disk_lanes, ..Volumes::default() };
         for host in 0..env.hosts.len() {
-            let shares = hardware.disk_devices == Devices::Shared && env.hosts.is_node(host);
-            if host == 0 || !shares {
+            let is_shared = hardware.disk_devices == Devices::Shared && env.hosts.is_node(host);
+            if host == 0 || !is_shared {
                 volumes.devices.push(Device::new(volumes.lanes));
             }
             volumes.first.push(volumes.devices.len() - 1);
@@ -56,7 +56,7 @@ impl Volumes {
     /// Records the device of a file that was opened as `path`.
     pub fn place(&mut self, host: usize, path: &str, file: FileNo) {
         let Some(volume) = volume_of(path) else { return };
-        let device = self.further.entry((host, volume.to_string())).or_insert_with(|| {
+        let device = self.additional.entry((host, volume.to_string())).or_insert_with(|| {
             self.devices.push(Device::new(self.lanes));
             self.devices.len() - 1
         });
@@ -73,8 +73,8 @@ impl Volumes {
     }
 
     pub fn devices_of(&self, host: usize) -> BTreeSet<usize> {
-        let further = self.further.range((host, String::new())..(host + 1, String::new()));
-        further.map(|(_, device)| *device).chain([self.first[host]]).collect()
+        let additional = self.additional.range((host, String::new())..(host + 1, String::new()));
+        additional.map(|(_, device)| *device).chain([self.first[host]]).collect()
     }
 }
 

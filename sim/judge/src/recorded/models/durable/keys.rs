@@ -47,7 +47,7 @@ impl<'a> Audit<'a> {
             }
         }
         for (i, view) in self.views.iter().enumerate() {
-            if view.ranges() && view.op.last {
+            if view.ranges() && view.op.is_final {
                 expand_range(i, view, &mut keys)?;
             }
         }
@@ -63,15 +63,17 @@ impl<'a> Audit<'a> {
         let action = match (self.case.model, view.f()) {
             (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
             (Model::Set, "read") => Action::Read(None),
-            (Model::Set, _) => return view.alien("add, read"),
+            (Model::Set, _) => return view.unsupported_op("add, read"),
             _ => registers::op(self.case, view)?.action,
         };
         match action {
             _ if view.status == Status::Fail => {}
-            Action::Read(_) if view.op.last && counts::reads(self.case, view) => {
+            Action::Read(_) if view.op.is_final && counts::reads(self.case, view) => {
                 let is_list = matches!(view.output, None | Some(Datum::List(_) | Datum::Absent));
                 if self.case.model == Model::Set && !is_list {
-                    return Err(view.op.wrong("expected the elements of the set as a list"));
+                    return Err(view
+                        .op
+                        .invalid_op_error("expected the elements of the set as a list"));
                 }
                 key.final_reads.extend(view.output.map(|found| (i, found)));
             }
@@ -91,14 +93,14 @@ impl<'a> Audit<'a> {
         for step in steps.into_iter().filter(|_| view.status != Status::Fail) {
             let key = keys.entry(Some(step.key)).or_default();
             let wrote = key.writes.last().is_some_and(|(op, _)| *op == i);
-            let says_nothing = self.case.options.nil_reads_any && *step.value == Datum::Absent;
+            let is_wildcard = self.case.options.nil_reads_any && *step.value == Datum::Absent;
             if step.writes && appends {
                 key.appends.push((i, step.value));
             } else if step.writes {
                 // Only a transaction's last write to a key is ever visible.
                 key.writes.truncate(key.writes.len() - usize::from(wrote));
                 key.writes.push((i, step.value));
-            } else if view.op.last && !wrote && !says_nothing {
+            } else if view.op.is_final && !wrote && !is_wildcard {
                 key.final_reads.push((i, step.value));
             }
         }
@@ -121,12 +123,12 @@ impl<'a> Audit<'a> {
         let mut by_value: BTreeMap<&Datum, Vec<Access<'_>>> = BTreeMap::new();
         writes.iter().for_each(|write| by_value.entry(write.1).or_default().push(*write));
         let lists = matches!(self.case.model, Model::Set | Model::Log | Model::ListAppend);
-        let grows = lists || !appends.is_empty();
+        let has_appends = lists || !appends.is_empty();
         let mut covered = index.ancestors(&reads);
         let mut stale = Vec::new();
         for &(read, found) in final_reads {
-            let explains = |value: &Datum| value == found || grows && is_prefix(value, found);
-            let pool = if grows { Some(writes) } else { by_value.get(found) };
+            let explains = |value: &Datum| value == found || has_appends && is_prefix(value, found);
+            let pool = if has_appends { Some(writes) } else { by_value.get(found) };
             let pool = pool.map_or(&[][..], Vec::as_slice);
             let pool = &pool[..pool.partition_point(|(write, _)| self.may_be_seen(*write, read))];
             let sources =
@@ -146,8 +148,8 @@ impl<'a> Audit<'a> {
         self.cover_all(acknowledged.iter().copied(), &covered);
         for (Stale { read, source }, found, initial) in stale {
             let follows = |write: usize| source.is_none_or(|op| self.order.precedes(op, write));
-            let owed = |write: &usize| follows(*write) && self.order.precedes(*write, read);
-            let lost: Vec<usize> = acknowledged.iter().copied().filter(owed).collect();
+            let required = |write: &usize| follows(*write) && self.order.precedes(*write, read);
+            let lost: Vec<usize> = acknowledged.iter().copied().filter(required).collect();
             let source = source.map(|write| &self.views[write]);
             let (name, why) = match source {
                 Some(write) => ("lost", format!("the overwritten value of op {}", write.op.name())),
@@ -178,18 +180,20 @@ impl<'a> Audit<'a> {
             items(found).iter().for_each(|item| *unclaimed.entry(item).or_default() += 1);
             let mut lost = Vec::new();
             for &(append, value) in appends {
-                let owed = self.order.precedes(append, read);
+                let required = self.order.precedes(append, read);
                 let present = match (found, value, unclaimed.get_mut(value)) {
                     (Datum::Text(text), Datum::Text(part), _) => text.contains(part.as_str()),
                     (.., Some(count @ 1..)) => {
                         // A list must hold a value as often as it was appended.
-                        *count -= usize::from(owed && !is_set && overwrites.is_empty());
+                        *count -= usize::from(required && !is_set && overwrites.is_empty());
                         true
                     }
                     _ => false,
                 };
-                covered.extend((owed || present).then_some(append));
-                if owed && !present && overwrites.iter().all(|op| self.order.precedes(*op, append))
+                covered.extend((required || present).then_some(append));
+                if required
+                    && !present
+                    && overwrites.iter().all(|op| self.order.precedes(*op, append))
                 {
                     lost.push(append);
                 }
@@ -214,17 +218,17 @@ impl<'a> Audit<'a> {
         let appended = appends.iter().filter(|(append, _)| self.may_be_seen(*append, read));
         let known: BTreeSet<&Datum> =
             appended.map(|(_, value)| *value).chain(items(init)).chain([init]).collect();
-        if let Some(odd) = items(found).iter().find(|item| !known.contains(item)) {
+        if let Some(unexpected) = items(found).iter().find(|item| !known.contains(item)) {
             let why = "which was never added, or only by a failed operation";
-            let text = format!("{} found the element {}, {why}", subject(key), brief(odd));
-            self.outcome.add(self.views[read].shows("unexpected", text));
+            let text = format!("{} found the element {}, {why}", subject(key), brief(unexpected));
+            self.outcome.add(self.views[read].finding("unexpected", text));
         }
     }
 }
 
 /// A final range read is a read of every key in its range.
 fn expand_range<'a>(i: usize, view: &View<'a>, keys: &mut Keys<'a>) -> Result<(), String> {
-    let wrong = || view.op.wrong("expected [from to], with the result [[key value] ..]");
+    let wrong = || view.op.invalid_op_error("expected [from to], with the result [[key value] ..]");
     let (from, to) = pair(view.input).ok_or_else(wrong)?;
     let Some(output) = view.output else { return Ok(()) };
     let found: Option<BTreeMap<&Datum, &Datum>> = items(output).iter().map(pair).collect();

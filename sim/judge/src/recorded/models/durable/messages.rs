@@ -35,17 +35,21 @@ impl<'a> Audit<'a> {
                 ("enqueue", _) => log.enqueues.push(i),
                 ("dequeue", None) => {
                     log.indeterminate = log.indeterminate.saturating_add(1);
-                    log.interrupted += usize::from(!view.op.last);
+                    log.interrupted += usize::from(!view.op.is_final);
                 }
                 ("drain", None) => log.indeterminate = usize::MAX,
-                ("dequeue", Some(Datum::Absent)) => log.emptied.extend(view.op.last.then_some(i)),
+                ("dequeue", Some(Datum::Absent)) => {
+                    log.emptied.extend(view.op.is_final.then_some(i))
+                }
                 ("dequeue", Some(value)) => log.deliveries.push((i, value)),
                 ("drain", Some(all @ (Datum::List(_) | Datum::Absent))) => {
                     log.deliveries.extend(items(all).iter().map(|value| (i, value)));
-                    log.emptied.extend(view.op.last.then_some(i));
+                    log.emptied.extend(view.op.is_final.then_some(i));
                 }
-                ("drain", _) => return Err(view.op.wrong("expected the drained values as a list")),
-                _ => return view.alien("enqueue, dequeue, drain"),
+                ("drain", _) => {
+                    return Err(view.op.invalid_op_error("expected the drained values as a list"));
+                }
+                _ => return view.unsupported_op("enqueue, dequeue, drain"),
             }
         }
         Ok(log)
@@ -62,9 +66,9 @@ impl<'a> Audit<'a> {
         for (i, value) in deliveries {
             *unclaimed.entry(value).or_default() += 1;
             let view = &self.views[i];
-            if view.op.last && first_call.get(value).is_none_or(|call| *call > view.end()) {
+            if view.op.is_final && first_call.get(value).is_none_or(|call| *call > view.end()) {
                 let text = format!("{} was dequeued and never enqueued", brief(value));
-                self.outcome.add(view.shows("unexpected", text));
+                self.outcome.add(view.finding("unexpected", text));
             }
         }
         enqueues.retain(|i| self.views[*i].status == Status::Ok);
@@ -84,7 +88,7 @@ impl<'a> Audit<'a> {
         }
         let (excused, lost) = missing.split_at(indeterminate.min(missing.len()));
         for enqueue in excused {
-            self.outcome.fates.remove(&self.views[*enqueue].n);
+            self.outcome.write_statuses.remove(&self.views[*enqueue].n);
             self.outcome.remark("undelivered values that an indeterminate dequeue may have taken");
         }
         if excused.len() > interrupted {
@@ -97,7 +101,7 @@ impl<'a> Audit<'a> {
         if let Some(read) = blamed.filter(|_| !lost.is_empty()) {
             let text = "the final read found the queue empty".to_string();
             let finding = self.blame(read, "lost", text, lost);
-            self.outcome.add(Finding { lasts: false, ..finding });
+            self.outcome.add(Finding { is_permanent: false, ..finding });
         }
         Ok(())
     }
@@ -115,7 +119,7 @@ impl<'a> Audit<'a> {
                         sends.push((i, (partition, value), offset));
                     }
                     Action::Poll(records) => {
-                        final_polls.extend(view.op.last.then_some(i));
+                        final_polls.extend(view.op.is_final.then_some(i));
                         for (partition, offset, value) in records {
                             let known = highest.entry(partition.clone()).or_insert(offset);
                             *known = offset.max(*known);
@@ -144,7 +148,7 @@ impl<'a> Audit<'a> {
             sends.dedup();
             let text = "no poll up to this final one returned every acknowledged send".to_string();
             let finding = self.blame(poll, name, text, &sends);
-            self.outcome.add(Finding { lasts: false, ..finding });
+            self.outcome.add(Finding { is_permanent: false, ..finding });
         }
         Ok(())
     }

@@ -1,0 +1,94 @@
+//! Requests from a partition leader to the controller: changing the ISR, and recording high
+//! watermarks in the metadata. Both use Kafka's AlterPartition request, which is retried until the
+//! controller responds. The response carries the resulting partition state.
+//!
+//! There is no timeout. A caller that stops waiting drops the future. The change may still be
+//! applied, and then shows up in the image.
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::AlterPartitionRequest;
+use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
+use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionResult;
+
+use super::Control;
+use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
+use super::topics::topic_id;
+use crate::place::PartitionId;
+
+/// The Kafka error code with which the controller rejected an AlterPartition request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AlterError(pub(crate) i16);
+
+impl Control {
+    /// Requests a new ISR for a partition that this broker leads. Returns the resulting ISR and
+    /// partition epoch. Waits indefinitely if there is no controller.
+    pub(crate) async fn alter_partition(
+        &self,
+        place: &PartitionId,
+        leader_epoch: i32,
+        partition_epoch: i32,
+        isr: &[i32],
+    ) -> Result<(Vec<i32>, i32), AlterError> {
+        let change = PartitionData::default()
+            .with_partition_index(place.partition as i32)
+            .with_leader_epoch(leader_epoch)
+            .with_partition_epoch(partition_epoch)
+            .with_new_isr(isr.iter().map(|replica| (*replica).into()).collect());
+        let mut granted = self.send_alter_partition(vec![(place.clone(), change)]).await?;
+        let unknown = AlterError(ResponseError::UnknownServerError.code());
+        let granted = granted.pop().ok_or(unknown)?;
+        Ok((granted.isr.into_iter().map(|replica| replica.0).collect(), granted.partition_epoch))
+    }
+
+    /// Durably records lower bounds for these high watermarks in the metadata log. Waits
+    /// indefinitely if there is no controller.
+    pub(crate) async fn log_watermarks(
+        &self,
+        watermarks: &[(PartitionId, i64)],
+    ) -> Result<(), AlterError> {
+        let to_change = |(place, end): &(PartitionId, i64)| {
+            let end = Bytes::copy_from_slice(&end.to_be_bytes());
+            let change = PartitionData::default()
+                .with_partition_index(place.partition as i32)
+                .with_unknown_tagged_field(WATERMARK_TAG, end);
+            (place.clone(), change)
+        };
+        self.send_alter_partition(watermarks.iter().map(to_change).collect()).await.map(|_| ())
+    }
+
+    /// Sends one AlterPartition request for all `changes`. Returns the per-partition results, or
+    /// the first error.
+    async fn send_alter_partition(
+        &self,
+        changes: Vec<(PartitionId, PartitionData)>,
+    ) -> Result<Vec<PartitionResult>, AlterError> {
+        let mut request = AlterPartitionRequest::default()
+            .with_broker_id(self.me.into())
+            .with_broker_epoch(self.epoch());
+        for (place, change) in changes {
+            let unknown = AlterError(ResponseError::UnknownTopicOrPartition.code());
+            let topic = self.metadata.with(|image| image.topics.get(&place.topic).map(|t| t.id));
+            let id = topic_id(topic.ok_or(unknown)?);
+            match request.topics.last_mut() {
+                Some(last) if last.topic_id == id => last.partitions.push(change),
+                _ => {
+                    let topic = TopicData::default().with_topic_id(id);
+                    request.topics.push(topic.with_partitions(vec![change]));
+                }
+            }
+        }
+        let ControllerResponse::AlterPartition(response) =
+            self.send_to_controller(ControllerRequest::AlterPartition(request)).await
+        else {
+            return Err(AlterError(ResponseError::UnknownServerError.code()));
+        };
+        let granted: Vec<PartitionResult> =
+            response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
+        let codes = granted.iter().map(|granted| granted.error_code);
+        match std::iter::once(response.error_code).chain(codes).find(|code| *code != 0) {
+            Some(code) => Err(AlterError(code)),
+            None => Ok(granted),
+        }
+    }
+}

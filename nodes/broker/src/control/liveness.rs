@@ -1,0 +1,176 @@
+//! The controller's liveness checks. A broker that sends no heartbeat for the session timeout is
+//! fenced by a command in the metadata log. Heartbeat times are kept only in the controller's
+//! memory and are lost when its term ends, so a new controller gives every broker a full session.
+//! So does a controller whose own thread was stalled, because it could not receive heartbeats
+//! during the stall.
+//!
+//! The controller does not confirm its leadership first. A deposed controller cannot commit, so its
+//! stale session state is harmless.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host::Mono;
+
+use super::Control;
+use super::command::{Answer, Command};
+use super::groups::IdleTimer;
+use super::image::Image;
+use crate::event::BrokerEvent;
+
+/// The number of liveness checks per session timeout.
+const CHECKS_PER_SESSION: u32 = 8;
+
+/// The controller's record of when each broker last sent a heartbeat.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    /// Whether this broker was the controller at the last check.
+    is_controller: bool,
+    /// Whether this broker has allocated producer ids since it became the controller.
+    pub(super) has_allocated_ids: bool,
+    last_heartbeat: BTreeMap<i32, Mono>,
+    last_check: Mono,
+}
+
+impl Sessions {
+    /// Records whether this broker is the controller. Resets the state when it becomes the
+    /// controller.
+    pub(super) fn set_controller(&mut self, is_controller: bool) {
+        if is_controller && !self.is_controller {
+            self.last_heartbeat.clear();
+            self.has_allocated_ids = false;
+        }
+        self.is_controller = is_controller;
+    }
+
+    /// Records a heartbeat from `broker`.
+    pub(super) fn record_heartbeat(&mut self, broker: i32, now: Mono) {
+        self.last_heartbeat.insert(broker, now);
+    }
+
+    /// Returns the id and epoch of each unfenced broker that sent no heartbeat for `session`.
+    /// `interval` is the expected time between calls.
+    fn find_expired(
+        &mut self,
+        now: Mono,
+        image: &Image,
+        session: Duration,
+        interval: Duration,
+    ) -> Vec<(i32, i64)> {
+        let was_stalled = now.since(self.last_check) > interval * 2;
+        self.last_check = now;
+        if was_stalled {
+            self.last_heartbeat.clear();
+        }
+        let mut expired = Vec::new();
+        for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
+            let last_heartbeat = *self.last_heartbeat.entry(*id).or_insert(now);
+            if now.since(last_heartbeat) >= session {
+                expired.push((*id, broker.epoch));
+            }
+        }
+        expired
+    }
+}
+
+/// Fences brokers with expired sessions and ages empty groups, until the broker exits.
+pub(super) async fn monitor(control: Control) {
+    let session = control.config.session_timeout;
+    let interval = (session / CHECKS_PER_SESSION).max(Duration::from_millis(1));
+    let mut age = IdleTimer::default();
+    loop {
+        control.host.clock().sleep(interval).await;
+        let is_controller = control.is_controller();
+        let expired = {
+            let mut sessions = control.sessions.lock();
+            sessions.set_controller(is_controller);
+            if !is_controller {
+                age = IdleTimer::default();
+                continue;
+            }
+            let now = control.host.now();
+            control.metadata.with(|image| sessions.find_expired(now, image, session, interval))
+        };
+        for (broker, epoch) in expired {
+            control.fence(broker, epoch).await;
+        }
+        control.age_groups(&mut age).await;
+    }
+}
+
+impl Control {
+    /// Fences a broker. The event is emitted first, because the proposal's outcome may never be
+    /// known.
+    pub(super) async fn fence(&self, broker: i32, epoch: i64) -> Answer {
+        let election = self.election_policy();
+        self.host.emit(BrokerEvent::Fenced { broker });
+        self.propose(&Command::Fence { broker, epoch, election }).await
+    }
+
+    /// Unfences a broker.
+    pub(super) async fn unfence(&self, broker: i32, epoch: i64) -> Answer {
+        let election = self.election_policy();
+        let outcome = self.propose(&Command::Unfence { broker, epoch, election }).await;
+        if outcome == (Answer::Done { changed: true }) {
+            self.host.emit(BrokerEvent::Unfenced { broker });
+        }
+        outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::command::ElectionPolicy;
+    use crate::control::image_tests::cluster;
+
+    const SESSION: Duration = Duration::from_secs(9);
+    const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+    fn at(seconds: u64) -> Mono {
+        Mono(seconds * 1_000_000_000)
+    }
+
+    /// Runs one check per second from `from` to `end_second`, with only n1 sending heartbeats.
+    /// Returns the second and broker id of each expiry.
+    fn run_checks(
+        sessions: &mut Sessions,
+        image: &Image,
+        from: u64,
+        end_second: u64,
+    ) -> Vec<(u64, i32)> {
+        let mut expired = Vec::new();
+        for second in from..=end_second {
+            sessions.record_heartbeat(1, at(second));
+            let found = sessions.find_expired(at(second), image, SESSION, CHECK_INTERVAL);
+            expired.extend(found.into_iter().map(|(broker, _)| (second, broker)));
+        }
+        expired
+    }
+
+    #[test]
+    fn silent_broker_expires_and_new_controller_resets_sessions() {
+        let mut sessions = Sessions::default();
+        let mut image = cluster();
+        sessions.set_controller(true);
+        assert_eq!(run_checks(&mut sessions, &image, 100, 108), []);
+        assert_eq!(run_checks(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
+        let fence = Command::Fence { broker: 2, epoch: 2, election: ElectionPolicy::Clean };
+        image.apply(9, &fence);
+        assert_eq!(run_checks(&mut sessions, &image, 110, 110), [(110, 3)], "n2 is already fenced");
+        sessions.set_controller(false);
+        sessions.set_controller(true);
+        assert_eq!(run_checks(&mut sessions, &image, 111, 119), []);
+        assert_eq!(run_checks(&mut sessions, &image, 120, 120), [(120, 3)]);
+    }
+
+    #[test]
+    fn stalled_controller_resets_sessions() {
+        let mut sessions = Sessions::default();
+        let image = cluster();
+        sessions.set_controller(true);
+        assert_eq!(run_checks(&mut sessions, &image, 100, 105), []);
+        assert_eq!(run_checks(&mut sessions, &image, 120, 128), []);
+        assert_eq!(run_checks(&mut sessions, &image, 129, 129), [(129, 2), (129, 3)]);
+    }
+}

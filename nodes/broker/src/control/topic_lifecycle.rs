@@ -1,0 +1,164 @@
+//! Creates, grows, reconfigures and deletes topics in the image. This includes replica placement
+//! for new partitions and validation of topic parameters. The client requests are handled in
+//! `topics`, `deletion`, `create_partitions` and `configs`.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use super::command::{Answer, MAX_HOSTS};
+use super::image::{Image, PartitionState, Topic, rejected};
+use super::settings::{self, Settings};
+use super::topics::{MAX_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
+
+impl Image {
+    /// Checks that a topic with these parameters can be created on hosts 1 to `hosts`.
+    pub(crate) fn check_create(
+        &self,
+        name: &str,
+        hosts: u8,
+        (partitions, replication): (u32, u8),
+    ) -> Result<(), ResponseError> {
+        if !is_valid_topic_name(name) {
+            return Err(ResponseError::InvalidTopicException);
+        }
+        if self.topics.contains_key(name) {
+            return Err(ResponseError::TopicAlreadyExists);
+        }
+        let total = self.partition_count().saturating_add(partitions);
+        if !(1..=MAX_TOPIC_PARTITIONS).contains(&partitions) || total > MAX_PARTITIONS {
+            return Err(ResponseError::InvalidPartitions);
+        }
+        if !(1..=hosts.min(MAX_HOSTS as u8)).contains(&replication) {
+            return Err(ResponseError::InvalidReplicationFactor);
+        }
+        self.check_any_host_alive(hosts)
+    }
+
+    /// Checks that at least one of hosts 1 to `hosts` is alive. Returns a retriable error, because
+    /// clients do not retry after an invalid partition or replica count.
+    fn check_any_host_alive(&self, hosts: u8) -> Result<(), ResponseError> {
+        let hosts = hosts.min(MAX_HOSTS as u8);
+        match (1..=i32::from(hosts)).any(|host| self.is_alive(host)) {
+            true => Ok(()),
+            false => Err(ResponseError::LeaderNotAvailable),
+        }
+    }
+
+    /// Returns `count` new partitions. Replicas are assigned round-robin, live hosts first,
+    /// continuing where the previous topic ended.
+    fn place_partitions(
+        &self,
+        count: u32,
+        hosts: u8,
+        replication: usize,
+    ) -> Vec<Arc<PartitionState>> {
+        let hosts = i32::from(hosts.min(MAX_HOSTS as u8));
+        let start = self.partition_count() as i32;
+        let state = |index: i32| {
+            let first = (start + index) % hosts;
+            let mut candidates: Vec<i32> = (0..hosts).map(|i| (first + i) % hosts + 1).collect();
+            // The sort is stable, so the live hosts stay in round-robin order.
+            candidates.sort_by_key(|host| !self.is_alive(*host));
+            candidates.truncate(replication);
+            let isr: Vec<i32> =
+                candidates.iter().copied().filter(|host| self.is_alive(*host)).collect();
+            let leader = isr[0];
+            let replicas = candidates;
+            let leader_epoch = self.first_epoch;
+            let new = PartitionState::default();
+            Arc::new(PartitionState { replicas, isr, leader, leader_epoch, ..new })
+        };
+        (0..count as i32).map(state).collect()
+    }
+
+    pub(super) fn create(
+        &mut self,
+        index: u64,
+        name: &Arc<str>,
+        hosts: u8,
+        (partitions, replication): (u32, u8),
+        settings: Settings,
+    ) -> Result<Answer, Answer> {
+        self.check_create(name, hosts, (partitions, replication)).map_err(rejected)?;
+        let partitions = self.place_partitions(partitions, hosts, usize::from(replication));
+        let id = index;
+        let first_epoch = self.first_epoch;
+        self.add_topic(name.clone(), Topic { id, first_epoch, settings, partitions });
+        Ok(Answer::Created { topic: index })
+    }
+
+    /// Deletes a topic. Partitions created later start at a leader epoch above any that this topic
+    /// used.
+    pub(super) fn delete(&mut self, topic: u64) -> Result<Answer, Answer> {
+        let (_, deleted) = self.take_topic(topic)?;
+        let last = deleted.partitions.iter().map(|state| state.leader_epoch).max().unwrap_or(0);
+        self.first_epoch = self.first_epoch.max(last).saturating_add(1);
+        Ok(Answer::Done { changed: true })
+    }
+
+    /// Checks that `topic` can grow to `partitions` partitions.
+    pub(crate) fn check_extend(
+        &self,
+        topic: &Topic,
+        hosts: u8,
+        partitions: u32,
+    ) -> Result<(), ResponseError> {
+        let current = topic.partitions.len() as u32;
+        let total = self.partition_count().saturating_add(partitions.saturating_sub(current));
+        if partitions <= current || partitions > MAX_TOPIC_PARTITIONS || total > MAX_PARTITIONS {
+            return Err(ResponseError::InvalidPartitions);
+        }
+        self.check_any_host_alive(hosts)
+    }
+
+    pub(super) fn extend(
+        &mut self,
+        topic: u64,
+        hosts: u8,
+        partitions: u32,
+    ) -> Result<Answer, Answer> {
+        let existing = self.topic_name(topic).and_then(|name| self.topics.get(name));
+        let existing = existing.ok_or_else(|| rejected(ResponseError::UnknownTopicOrPartition))?;
+        self.check_extend(existing, hosts, partitions).map_err(rejected)?;
+        let replication = existing.partitions[0].replicas.len();
+        let new = self.place_partitions(
+            partitions - existing.partitions.len() as u32,
+            hosts,
+            replication,
+        );
+        self.change_topic(topic, |existing| existing.partitions.extend(new))?;
+        Ok(Answer::Done { changed: true })
+    }
+
+    pub(super) fn configure(
+        &mut self,
+        topic: u64,
+        changes: &[settings::Change],
+    ) -> Result<Answer, Answer> {
+        let changed = self.change_topic(topic, |existing| {
+            let before = existing.settings.clone();
+            existing.settings.apply(changes);
+            // The high watermark may now advance under a different minimum ISR size, so the
+            // eligible replicas are no longer known to be complete.
+            existing.partitions.iter_mut().filter(|state| !state.eligible.is_empty()).for_each(
+                |state| {
+                    Arc::make_mut(state).eligible.clear();
+                },
+            );
+            existing.settings != before
+        })?;
+        Ok(Answer::Done { changed })
+    }
+
+    fn change_topic<T>(
+        &mut self,
+        topic: u64,
+        change: impl FnOnce(&mut Topic) -> T,
+    ) -> Result<T, Answer> {
+        let (name, mut existing) = self.take_topic(topic)?;
+        let result = change(Arc::make_mut(&mut existing));
+        self.add_topic(name, existing);
+        Ok(result)
+    }
+}

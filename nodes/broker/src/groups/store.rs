@@ -1,0 +1,384 @@
+//! The durable state of consumer groups: each group's generation, members, assignments and
+//! committed offsets. Every broker builds the same store from the metadata log, and
+//! [`GroupStore::apply`] is the only way to change it. The store validates each entry: a generation
+//! must follow the previous one, and a commit must come from a member of the current generation.
+//!
+//! Empty groups expire. Their idle time is measured by running coordinators, not by comparing
+//! timestamps, so neither a clock change nor a month of cluster downtime deletes a group.
+//!
+//! Not supported: expiring the offsets of individual partitions that a non-empty group no longer
+//! consumes (KIP-496).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError as Kafka;
+
+use super::entry::{Entry, GenerationMetadata, MemberMetadata, OffsetRecord};
+use crate::coding::{Coded, Label, List};
+use crate::rules::Plants;
+
+/// The maximum number of groups. Attempts to create more are rejected.
+pub(crate) const MAX_GROUPS: usize = 10_000;
+
+/// A group's committed offset for one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CommittedOffset {
+    /// The offset of the next record to consume.
+    pub(crate) offset: i64,
+    /// The leader epoch of the last consumed record, or -1 if unknown.
+    pub(crate) epoch: i32,
+    /// The metadata string that the client committed with the offset.
+    pub(crate) metadata: Label,
+}
+
+/// The durable state of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StoredGroup {
+    /// The current generation. Generation 0 has no members.
+    pub(crate) metadata: GenerationMetadata,
+    /// Whether the assignments of the current generation are stored.
+    pub(crate) assigned: bool,
+    /// The committed offsets, by topic and partition.
+    pub(crate) offsets: BTreeMap<(Label, u32), CommittedOffset>,
+    /// How long the group has had neither members nor commits.
+    idle_ms: u64,
+}
+
+impl StoredGroup {
+    /// Whether the group has no members.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.metadata.members.0.is_empty()
+    }
+
+    /// Returns the fingerprint of the group's state, excluding its offsets.
+    fn fingerprint(&self, group: &Label) -> Fingerprint {
+        let mut out = Vec::new();
+        (group.clone(), self.assigned, self.idle_ms).put(&mut out);
+        self.metadata.put(&mut out);
+        Fingerprint::of(&out)
+    }
+}
+
+/// The hash and encoded size, in bytes, of stored data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Fingerprint(u64, u64);
+
+impl Fingerprint {
+    fn of(bytes: &[u8]) -> Fingerprint {
+        let half = |seed| u64::from(crc32c::crc32c_append(seed, bytes));
+        Fingerprint(half(1) << 32 | half(2 << 20), bytes.len() as u64)
+    }
+
+    fn of_offset(
+        group: &Label,
+        (topic, partition): &(Label, u32),
+        committed: &CommittedOffset,
+    ) -> Fingerprint {
+        let mut out = Vec::new();
+        group.put(&mut out);
+        to_record((topic, *partition), committed).put(&mut out);
+        Fingerprint::of(&out)
+    }
+}
+
+fn to_record((topic, partition): (&Label, u32), committed: &CommittedOffset) -> OffsetRecord {
+    let CommittedOffset { offset, epoch, metadata } = committed.clone();
+    OffsetRecord { topic: topic.clone(), partition, offset, epoch: (epoch + 1) as u32, metadata }
+}
+
+/// The durable state of all consumer groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupStore {
+    groups: BTreeMap<Label, StoredGroup>,
+    fingerprint: Fingerprint,
+}
+
+impl GroupStore {
+    /// Looks up a group by name.
+    pub(crate) fn get(&self, group: &str) -> Option<&StoredGroup> {
+        self.groups.get(&Label::from(group))
+    }
+
+    /// Returns all groups, sorted by name.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Label, &StoredGroup)> {
+        self.groups.iter()
+    }
+
+    /// A hash that is equal for equal stores, and 0 for an empty store.
+    pub(crate) fn hash(&self) -> u64 {
+        self.fingerprint.0
+    }
+
+    /// The approximate size of the output of `encode`.
+    pub(crate) fn size(&self) -> u64 {
+        self.fingerprint.1
+    }
+
+    /// Whether any group has no members.
+    pub(crate) fn has_empty_groups(&self) -> bool {
+        self.groups.values().any(StoredGroup::is_empty)
+    }
+
+    fn update_fingerprint(&mut self, fingerprint: Fingerprint, added: bool) {
+        let Fingerprint(hash, bytes) = &mut self.fingerprint;
+        if added {
+            (*hash, *bytes) = (hash.wrapping_add(fingerprint.0), *bytes + fingerprint.1);
+        } else {
+            (*hash, *bytes) = (hash.wrapping_sub(fingerprint.0), *bytes - fingerprint.1);
+        }
+    }
+
+    /// Applies `change` to a group, creating the group if it does not exist.
+    fn update_group(&mut self, group: &Label, change: impl FnOnce(&mut StoredGroup)) {
+        let previous = self.groups.get(group).map(|stored| stored.fingerprint(group));
+        if let Some(fingerprint) = previous {
+            self.update_fingerprint(fingerprint, false);
+        }
+        let stored = self.groups.entry(group.clone()).or_default();
+        change(stored);
+        let fingerprint = stored.fingerprint(group);
+        self.update_fingerprint(fingerprint, true);
+    }
+
+    fn set_offset(
+        &mut self,
+        group: &Label,
+        topic_partition: (Label, u32),
+        committed: Option<CommittedOffset>,
+    ) {
+        let new = committed
+            .as_ref()
+            .map(|committed| Fingerprint::of_offset(group, &topic_partition, committed));
+        let Some(stored) = self.groups.get_mut(group) else { return };
+        let old = match committed {
+            Some(committed) => stored.offsets.insert(topic_partition.clone(), committed),
+            None => stored.offsets.remove(&topic_partition),
+        };
+        if let Some(old) = old {
+            self.update_fingerprint(Fingerprint::of_offset(group, &topic_partition, &old), false);
+        }
+        if let Some(new) = new {
+            self.update_fingerprint(new, true);
+        }
+    }
+
+    fn remove(&mut self, group: &Label) {
+        let partitions =
+            self.groups.get(group).map(|stored| stored.offsets.keys().cloned().collect());
+        let partitions: Vec<(Label, u32)> = partitions.unwrap_or_default();
+        partitions
+            .into_iter()
+            .for_each(|topic_partition| self.set_offset(group, topic_partition, None));
+        if let Some(stored) = self.groups.remove(group) {
+            self.update_fingerprint(stored.fingerprint(group), false);
+        }
+    }
+
+    /// Removes all committed offsets for a deleted topic.
+    pub(crate) fn remove_topic_offsets(&mut self, topic: &str) {
+        let mut to_remove = Vec::new();
+        for (group, stored) in &self.groups {
+            let from = (Label::from(topic), 0);
+            let partitions =
+                stored.offsets.range(from..).take_while(|((name, _), _)| **name == *topic);
+            to_remove.extend(
+                partitions.map(|(topic_partition, _)| (group.clone(), topic_partition.clone())),
+            );
+        }
+        to_remove
+            .into_iter()
+            .for_each(|(group, topic_partition)| self.set_offset(&group, topic_partition, None));
+    }
+
+    /// Applies a log entry. The same store and entry always produce the same store and result.
+    pub(crate) fn apply(&mut self, entry: &Entry, bugs: Plants) -> Result<(), Kafka> {
+        if !entry.is_valid() {
+            return Err(Kafka::InvalidRequest);
+        }
+        match entry {
+            Entry::Generation { group, roster } => self.start_generation(group, roster),
+            Entry::Parts { group, generation, parts } => self.assign(group, *generation, &parts.0),
+            Entry::Commit { group, by: committer, offsets } => {
+                let committer = committer.as_ref().filter(|_| !bugs.old_generation_commits);
+                if !bugs.old_generation_commits || self.get(group).is_none() {
+                    self.check_commit(group, committer)?;
+                }
+                if self.get(group).is_none_or(|stored| stored.idle_ms > 0) {
+                    self.update_group(group, |stored| stored.idle_ms = 0);
+                }
+                for OffsetRecord { topic, partition, offset, epoch, metadata } in &offsets.0 {
+                    let epoch = i32::try_from(*epoch).map_or(-1, |epoch| epoch - 1);
+                    let committed =
+                        CommittedOffset { offset: *offset, epoch, metadata: metadata.clone() };
+                    self.set_offset(group, (topic.clone(), *partition), Some(committed));
+                }
+                Ok(())
+            }
+            Entry::Reseat { group, generation, from, seat } => {
+                self.replace_member(group, *generation, from, seat)
+            }
+            Entry::Delete { group } => match self.get(group) {
+                None => Err(Kafka::GroupIdNotFound),
+                Some(stored) if !stored.is_empty() => Err(Kafka::NonEmptyGroup),
+                Some(_) => {
+                    self.remove(group);
+                    Ok(())
+                }
+            },
+            Entry::Forget { group, places: partitions } => {
+                self.get(group).ok_or(Kafka::GroupIdNotFound)?;
+                partitions.0.iter().for_each(|topic_partition| {
+                    self.set_offset(group, topic_partition.clone(), None)
+                });
+                Ok(())
+            }
+            Entry::Age { by_ms, most_ms } => {
+                let idle = self.groups.iter().filter(|(_, stored)| stored.is_empty());
+                let idle: Vec<Label> = idle.map(|(group, _)| group.clone()).collect();
+                for group in idle {
+                    self.update_group(&group, |stored| {
+                        stored.idle_ms = stored.idle_ms.saturating_add(*by_ms)
+                    });
+                    if self.groups[&group].idle_ms > *most_ms {
+                        self.remove(&group);
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn start_generation(
+        &mut self,
+        group: &Label,
+        metadata: &GenerationMetadata,
+    ) -> Result<(), Kafka> {
+        let previous = self.get(group).map_or(0, |stored| stored.metadata.generation);
+        if metadata.generation != previous + 1 {
+            return Err(Kafka::IllegalGeneration);
+        }
+        if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(group) {
+            return Err(Kafka::GroupMaxSizeReached);
+        }
+        self.update_group(group, |stored| {
+            (stored.metadata, stored.assigned, stored.idle_ms) = (metadata.clone(), false, 0);
+        });
+        Ok(())
+    }
+
+    fn assign(
+        &mut self,
+        group: &Label,
+        generation: i32,
+        assignments: &[(Label, Bytes)],
+    ) -> Result<(), Kafka> {
+        self.group_at_generation(group, generation)?;
+        let assignments: BTreeMap<&Label, &Bytes> =
+            assignments.iter().map(|(id, assignment)| (id, assignment)).collect();
+        self.update_group(group, |stored| {
+            stored.assigned = true;
+            for member in &mut stored.metadata.members.0 {
+                member.assignment =
+                    assignments.get(&member.id).copied().cloned().unwrap_or_default();
+            }
+        });
+        Ok(())
+    }
+
+    fn group_at_generation(&self, group: &Label, generation: i32) -> Result<&StoredGroup, Kafka> {
+        let stored = self.get(group).ok_or(Kafka::UnknownMemberId)?;
+        match stored.metadata.generation == generation {
+            true => Ok(stored),
+            false => Err(Kafka::IllegalGeneration),
+        }
+    }
+
+    fn check_commit(&self, group: &Label, committer: Option<&(Label, i32)>) -> Result<(), Kafka> {
+        let Some((member, generation)) = committer else {
+            let stored = self.get(group);
+            if stored.is_none() && self.groups.len() >= MAX_GROUPS {
+                return Err(Kafka::GroupMaxSizeReached);
+            }
+            let is_empty = stored.is_none_or(StoredGroup::is_empty);
+            return is_empty.then_some(()).ok_or(Kafka::UnknownMemberId);
+        };
+        let stored = self.group_at_generation(group, *generation)?;
+        let is_member = stored.metadata.members.0.iter().any(|metadata| metadata.id == *member);
+        is_member.then_some(()).ok_or(Kafka::UnknownMemberId)
+    }
+
+    fn replace_member(
+        &mut self,
+        group: &Label,
+        generation: i32,
+        old_id: &Label,
+        member: &MemberMetadata,
+    ) -> Result<(), Kafka> {
+        let stored = self.group_at_generation(group, generation)?;
+        if !stored.metadata.members.0.iter().any(|member| member.id == *old_id) {
+            return Err(Kafka::UnknownMemberId);
+        }
+        self.update_group(group, |stored| {
+            let metadata = &mut stored.metadata;
+            if metadata.leader == *old_id {
+                metadata.leader = member.id.clone();
+            }
+            if let Some(old) = metadata.members.0.iter_mut().find(|member| member.id == *old_id) {
+                let assignment = old.assignment.clone();
+                *old = MemberMetadata { assignment, ..member.clone() };
+            }
+            metadata.members.0.sort_by(|a, b| a.id.cmp(&b.id));
+        });
+        Ok(())
+    }
+
+    /// Encodes all groups, each as its name, generation metadata, assigned flag, idle time and
+    /// offsets.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.size() as usize + 16);
+        (self.groups.len() as u32).put(&mut out);
+        for (group, stored) in &self.groups {
+            group.put(&mut out);
+            stored.metadata.put(&mut out);
+            (stored.assigned, stored.idle_ms).put(&mut out);
+            let offsets = stored.offsets.iter();
+            let offsets = offsets
+                .map(|((topic, partition), committed)| to_record((topic, *partition), committed));
+            List(offsets.collect()).put(&mut out);
+        }
+        out
+    }
+
+    /// Decodes the output of `encode` from the front of `from`. Returns `None` if the bytes are
+    /// invalid.
+    pub(crate) fn take(from: &mut &[u8]) -> Option<GroupStore> {
+        let mut store = GroupStore::default();
+        for _ in 0..u32::take(from)? {
+            let group = Label::take(from)?;
+            let generation_metadata = GenerationMetadata::take(from)?;
+            let (assigned, idle_ms) = Coded::take(from)?;
+            let in_order = store.groups.last_key_value().is_none_or(|(last, _)| *last < group);
+            if !in_order {
+                return None;
+            }
+            let offsets = BTreeMap::new();
+            store.update_group(&group, |stored| {
+                *stored = StoredGroup { metadata: generation_metadata, assigned, offsets, idle_ms }
+            });
+            for OffsetRecord { topic, partition, offset, epoch, metadata } in List::take(from)?.0 {
+                let epoch = i32::try_from(epoch).ok()? - 1;
+                store.set_offset(
+                    &group,
+                    (topic, partition),
+                    Some(CommittedOffset { offset, epoch, metadata }),
+                );
+            }
+        }
+        Some(store)
+    }
+}
+
+#[cfg(test)]
+#[path = "store_tests.rs"]
+mod tests;

@@ -1,0 +1,34 @@
+//! Inputs and outputs of the partition state machine: log end offsets, events to emit and ISR
+//! changes to propose. They are independent of the transport. Metadata is passed in unchanged, as
+//! `PartitionState`.
+
+use crate::event::BrokerEvent as Event;
+
+/// The local log's end offset and durable end offset.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EndOffsets {
+    pub(crate) end: i64,
+    pub(crate) durable: i64,
+}
+
+/// An ISR change for the controller to confirm.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct IsrProposal {
+    pub(crate) leader_epoch: i32,
+    pub(crate) partition_epoch: i32,
+    pub(crate) isr: Vec<i32>,
+}
+
+/// The actions that the caller must perform after a state change.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    /// Events to emit, in order.
+    pub(crate) events: Vec<Event>,
+    /// An ISR change to send to the controller.
+    pub(crate) isr_proposal: Option<IsrProposal>,
+    /// A follower's acknowledgement: its old end offset, its new end offset, and whether it is in
+    /// the ISR.
+    pub(crate) acknowledged: Option<(i64, i64, bool)>,
+    /// Whether this broker's leader epoch ended, even if it also leads the next one.
+    pub(crate) leadership_lost: bool,
+}

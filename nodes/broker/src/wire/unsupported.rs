@@ -1,0 +1,121 @@
+//! Responses to requests with an unsupported version. An ApiVersions request that is too new gets
+//! the supported versions in the version 0 format. Versions that are advertised but not served (see
+//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION` for each requested topic or
+//! partition. The response is built from the request and response schemas. Any other version gets
+//! no response, and the connection is closed.
+//!
+//! The advertised-only versions are not served because they use message formats 0 and 1, which are
+//! obsolete.
+
+use bytes::{BufMut, BytesMut};
+use host::Chunks;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+
+use super::reader::{self, ParseError, Reader};
+use super::{UnsupportedRequest, response, write_response_header};
+use crate::api::schema::Kind;
+use crate::api::{self, APIS};
+
+/// Kafka's error code for an unsupported API version.
+const UNSUPPORTED_VERSION: i16 = 35;
+
+/// Builds the ApiVersions response that lists the advertised versions.
+pub(crate) fn api_versions(error: i16) -> ApiVersionsResponse {
+    let advertised = APIS.iter().filter_map(|api| Some((api.key, api.advertised?)));
+    let keys = advertised.map(|(key, (min, max))| {
+        ApiVersion::default().with_api_key(key as i16).with_min_version(min).with_max_version(max)
+    });
+    ApiVersionsResponse::default().with_error_code(error).with_api_keys(keys.collect())
+}
+
+/// Returns the error response to a request with an unsupported version, or `None` if it cannot be
+/// encoded or the request expects no response.
+pub(crate) fn unsupported_version_response(request: &UnsupportedRequest) -> Option<Chunks> {
+    if request.api == ApiKey::ApiVersions {
+        return response(0, request.correlation, &api_versions(UNSUPPORTED_VERSION)).ok();
+    }
+    let api = api::find(request.api as i16)?;
+    let (first, last) = api.advertised?;
+    if !(first..=last).contains(&request.version) {
+        return None;
+    }
+    // None of these versions is flexible.
+    let mut body = Reader::new(request.rest.parts());
+    body.text().ok()?;
+    reader::validate(body.clone(), api.request, request.version).ok()?;
+    body.set_version(request.version, false);
+    // The first field is `acks`, and acks=0 expects no response.
+    if request.api == ApiKey::Produce && body.clone().i16().ok()? == 0 {
+        return None;
+    }
+    let entries = read_entries(&mut body, api.request.body.kinds(request.version)).ok()?;
+    let mut out = BytesMut::with_capacity(64 + 2 * body.left());
+    write_response_header(&mut out, false, request.correlation);
+    write_error_fields(
+        &mut out,
+        api.response.body.kinds(request.version),
+        request.version,
+        &entries,
+    );
+    Some(out.freeze().into())
+}
+
+/// A topic or partition in a request: its encoded first field, which the response echoes, and its
+/// nested entries.
+struct RequestEntry(Vec<u8>, Vec<RequestEntry>);
+
+/// Reads the entries of the first array of structs among `fields`.
+fn read_entries(
+    body: &mut Reader<'_>,
+    fields: impl Iterator<Item = &'static Kind>,
+) -> Result<Vec<RequestEntry>, ParseError> {
+    let mut found = None;
+    for kind in fields {
+        let Kind::List(Kind::Group(group), _) = kind else {
+            body.validate_field(kind)?;
+            continue;
+        };
+        let read_entry = |body: &mut Reader<'_>| {
+            let mut fields = group.kinds(body.version());
+            let name = match fields.next() {
+                Some(Kind::Text(_)) => {
+                    let name = body.text()?.unwrap_or_default();
+                    [&(name.len() as i16).to_be_bytes(), name.as_bytes()].concat()
+                }
+                _ => body.array::<4>()?.to_vec(),
+            };
+            Ok(RequestEntry(name, read_entries(body, fields)?))
+        };
+        let all =
+            (0..body.i32()?).map(|_| read_entry(body)).collect::<Result<Vec<_>, ParseError>>()?;
+        found.get_or_insert(all);
+    }
+    Ok(found.unwrap_or_default())
+}
+
+/// Writes the fields of an error response: the error code, the echoed names, and placeholder values
+/// elsewhere.
+fn write_error_fields(
+    out: &mut BytesMut,
+    fields: impl Iterator<Item = &'static Kind>,
+    version: i16,
+    entries: &[RequestEntry],
+) {
+    for kind in fields {
+        match kind {
+            Kind::Fixed(2) => out.put_i16(UNSUPPORTED_VERSION),
+            Kind::Fixed(8) => out.put_i64(-1),
+            Kind::Text(_) => out.put_i16(-1),
+            Kind::List(Kind::Group(group), _) => {
+                out.put_i32(entries.len() as i32);
+                for RequestEntry(name, below) in entries {
+                    out.put_slice(name);
+                    write_error_fields(out, group.kinds(version).skip(1), version, below);
+                }
+            }
+            // No throttling, no records.
+            _ => out.put_i32(0),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The store's command-line client: one command, one result, one exit code. It runs on a diskless
+//! `Machine`, because the store's client library gets time and connections from a `Host`, as nodes
+//! do.
+//!
+//! Exit code 1 means that the command was definitely not applied, and 6 that the outcome is
+//! unknown. A read without a response also exits with 6, because the key may or may not exist.
+//!
+//! Addresses on the command line may be in any order, and one is enough. Before sending the
+//! command, the client queries each address for its member id, and one node for the other members'
+//! addresses. The ids and addresses in a config file are trusted, except by `status`, which reports
+//! mismatches.
+
+use std::io::{self, Read};
+use std::process::ExitCode;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::real::Machine;
+use host::{Addr, Host, Member, Members};
+use store::client::{Client, NO_REPLY};
+
+use super::args::{ClientCommand, ClientOptions, ValueSource};
+use super::output::{self, CommandResult, StatusResult};
+use super::{Failure, file, members, print_stderr};
+
+/// Maximum size of a value read from a file or stdin. The store's own limit is lower.
+const VALUE_MAX: u64 = 64 << 20;
+
+/// Timeout for discovering the members' ids and addresses. After it, the command is sent anyway.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Runs a client command, prints its result and returns the exit code.
+pub fn run(ask: ClientCommand) -> Result<ExitCode, Failure> {
+    match ask {
+        ClientCommand::Put { key, value, whom: options } => {
+            let value = read_value(value)?;
+            run_operation(&options, "put", move |mut client, within| async move {
+                client.put(key.as_bytes(), 1, value, within).await.into()
+            })
+        }
+        ClientCommand::Get { key, whom: options } => {
+            run_operation(&options, "get", move |mut client, within| async move {
+                client.get(key.as_bytes(), within).await.into()
+            })
+        }
+        ClientCommand::Delete { key, whom: options } => {
+            run_operation(&options, "delete", move |mut client, within| async move {
+                client.delete(key.as_bytes(), 1, within).await.into()
+            })
+        }
+        ClientCommand::Cas { key, expected, value, whom: options } => {
+            let value = read_value(value)?;
+            run_operation(&options, "cas", move |mut client, within| async move {
+                client.compare_and_set(key.as_bytes(), 1, expected, value, within).await.into()
+            })
+        }
+        ClientCommand::Range { from, to, limit, whom: options } => {
+            run_operation(&options, "range", move |mut client, within| async move {
+                client.range(from.as_bytes(), to.as_bytes(), limit, within).await.into()
+            })
+        }
+        ClientCommand::Transfer { to, whom: options } => {
+            run_operation(&options, "transfer", move |mut client, within| async move {
+                client.transfer(to, within).await.into()
+            })
+        }
+        ClientCommand::Members(subcommand) => {
+            let (change, options) = subcommand.into_parts();
+            run_operation(&options, "members", move |mut client, within| async move {
+                members::perform(&mut client, change, within).await
+            })
+        }
+        ClientCommand::Status { whom: options } => status(&options),
+    }
+}
+
+/// Runs one operation on a new client, with the timeout from `--within`, and prints its result.
+fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
+    options: &ClientOptions,
+    command: &'static str,
+    perform: impl FnOnce(Client, Duration) -> T,
+) -> Result<ExitCode, Failure> {
+    let mut members = file::members(options)?;
+    let within = options.within;
+    let machine = Machine::diskless("client").start().map_err(start_failure)?;
+    if options.config.is_none() {
+        let statuses = query_statuses(&machine, &members, within.min(DISCOVERY_TIMEOUT))?;
+        let others =
+            discover_addresses(&machine, &members, &statuses, within.min(DISCOVERY_TIMEOUT));
+        members = merge_members(&members, &statuses, &others);
+    }
+    let (tx, rx) = mpsc::channel();
+    let host = machine.host();
+    let operation =
+        perform(Client::new(host.clone(), members.clone(), random_client_id(&host)), within);
+    host.thread("main").spawn("ask", async move {
+        let _ = tx.send(operation.await);
+    });
+    let result = rx.recv().map_err(|_| panicked(&machine))?;
+    let code = output::print_result(command, &result, options.format)?;
+    if result.why() == Some(NO_REPLY) {
+        for statuses in query_statuses(&machine, &members, DISCOVERY_TIMEOUT)? {
+            statuses.err().into_iter().for_each(|why| print_stderr(format_args!("  {why}")));
+        }
+    }
+    Ok(code)
+}
+
+/// Prints the status of each member.
+fn status(options: &ClientOptions) -> Result<ExitCode, Failure> {
+    let members = file::members(options)?;
+    let within = options.within;
+    let machine = Machine::diskless("client").start().map_err(start_failure)?;
+    let statuses = query_statuses(&machine, &members, within)?;
+    output::print_status(&members, options.config.as_deref(), &statuses, options.format)
+}
+
+/// Queries the id and status of all members concurrently. Each gets a separate client, so that a
+/// member that is down does not delay the others.
+fn query_statuses(
+    machine: &Machine,
+    members: &Members,
+    within: Duration,
+) -> Result<Vec<StatusResult>, Failure> {
+    let host = machine.host();
+    let query_one = |at: usize| {
+        let (tx, rx) = mpsc::channel();
+        let mut client = Client::new(host.clone(), members.clone(), random_client_id(&host));
+        let addr = members.all[at].client_addr.clone();
+        host.thread("main").spawn("status", async move {
+            let statuses = client.status_at(at, within).await;
+            let _ = tx.send(statuses.map_err(|why| match why.to_string() {
+                text if text.contains(&addr.0) => text,
+                text => format!("{addr}: {text}"),
+            }));
+        });
+        rx
+    };
+    let receivers: Vec<mpsc::Receiver<StatusResult>> =
+        (0..members.all.len()).map(query_one).collect();
+    let statuses: Result<Vec<_>, _> = receivers.iter().map(mpsc::Receiver::recv).collect();
+    statuses.map_err(|_| panicked(machine))
+}
+
+/// Fetches the members' client addresses from the first node that responded. Returns an empty list
+/// on failure: older nodes do not support this request, and the addresses on the command line may
+/// be enough.
+fn discover_addresses(
+    machine: &Machine,
+    members: &Members,
+    statuses: &[StatusResult],
+    within: Duration,
+) -> Vec<(u64, Addr)> {
+    let Some(at) = statuses.iter().position(Result::is_ok) else { return Vec::new() };
+    let host = machine.host();
+    let (tx, rx) = mpsc::channel();
+    let mut client = Client::new(host.clone(), members.clone(), random_client_id(&host));
+    host.thread("main").spawn("addresses", async move {
+        let _ = tx.send(client.addresses_at(at, within).await);
+    });
+    let mut all = rx.recv().ok().and_then(Result::ok).unwrap_or_default();
+    all.retain(|(_, addr)| !file::is_wildcard(addr));
+    all
+}
+
+/// Builds the member list, sorted by id. A node that responded keeps its command-line address, and
+/// other members get their discovered address. Addresses that did not respond get the unused ids in
+/// order; a wrong guess only costs one attempt.
+fn merge_members(
+    members: &Members,
+    statuses: &[StatusResult],
+    discovered: &[(u64, Addr)],
+) -> Members {
+    let mut all: Vec<Member> = Vec::new();
+    let mut add = |id: u64, addr: &Addr| {
+        if all.iter().all(|other| other.id != id) {
+            all.push(Member::new(id, addr.clone(), addr.clone()));
+        }
+    };
+    let given = || members.all.iter().map(|member| &member.client_addr).zip(statuses);
+    given().for_each(|(addr, statuses)| statuses.iter().for_each(|(me, _)| add(*me, addr)));
+    discovered.iter().for_each(|(id, addr)| add(*id, addr));
+    let known: Vec<u64> = all.iter().map(|member| member.id).collect();
+    let unreachable = given().filter(|(_, statuses)| statuses.is_err()).map(|(addr, _)| addr);
+    for (id, addr) in (1..).filter(|id| !known.contains(id)).zip(unreachable) {
+        all.push(Member::new(id, addr.clone(), addr.clone()));
+    }
+    all.sort_by_key(|member| member.id);
+    Members { me: 0, all }
+}
+
+/// Returns a random 64-bit client id.
+fn random_client_id(host: &Host) -> u64 {
+    host.rng("client", 0).bits()
+}
+
+fn read_value(value: ValueSource) -> Result<Bytes, Failure> {
+    let (name, source): (String, Box<dyn Read>) = match (value.value_file, value.value) {
+        (Some(path), _) => {
+            let name = path.display().to_string();
+            let file = std::fs::File::open(&path);
+            let file = file.map_err(|why| Failure::io(format!("{name}: {why}")))?;
+            (name, Box::new(file))
+        }
+        (None, Some(text)) if text != "-" => return Ok(text.into()),
+        (None, _) => ("stdin".to_string(), Box::new(io::stdin())),
+    };
+    let mut bytes = Vec::new();
+    let read = source.take(VALUE_MAX + 1).read_to_end(&mut bytes);
+    read.map_err(|why| Failure::io(format!("{name}: {why}")))?;
+    if bytes.len() as u64 > VALUE_MAX {
+        return Err(Failure::usage(format!(
+            "{name} is larger than the limit of {VALUE_MAX} bytes"
+        )));
+    }
+    Ok(bytes.into())
+}
+
+fn start_failure(why: io::Error) -> Failure {
+    Failure::io(format!("cannot start the client: {why}"))
+}
+
+fn panicked(machine: &Machine) -> Failure {
+    Failure { code: 3, text: format!("the client panicked: {}", machine.panics().join("; ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use store::client::Status;
+
+    use super::*;
+
+    #[test]
+    fn command_line_addresses_may_be_in_any_order() {
+        let at = |text: &str| Addr::from(text);
+        let given = ["c:1", "x:1", "a:1", "a:1"];
+        let members = (1..).zip(given).map(|(id, addr)| Member::new(id, at(addr), at(addr)));
+        let members = Members { me: 0, all: members.collect() };
+        let status = Status { leader: 3, index: 0, hash: 0, keys: 0 };
+        let statuses = [Ok((3, status)), Err("away".into()), Ok((1, status)), Ok((1, status))];
+        let pairs = |discovered: &[(u64, Addr)]| -> Vec<(u64, String)> {
+            let all = merge_members(&members, &statuses, discovered).all;
+            all.into_iter().map(|m| (m.id, m.client_addr.0.to_string())).collect()
+        };
+        let expected = |all: &[(u64, &str)]| -> Vec<(u64, String)> {
+            all.iter().map(|(id, addr)| (*id, addr.to_string())).collect()
+        };
+        assert_eq!(pairs(&[]), expected(&[(1, "a:1"), (2, "x:1"), (3, "c:1")]));
+        // A command-line address that responded wins over a discovered one.
+        let known = [(1, at("inside:1")), (2, at("b:1"))];
+        let all = [(1, "a:1"), (2, "b:1"), (3, "c:1"), (4, "x:1")];
+        assert_eq!(pairs(&known), expected(&all));
+    }
+}

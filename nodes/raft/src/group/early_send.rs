@@ -1,0 +1,99 @@
+//! Messages that are sent before earlier writes are durable.
+//!
+//! With `vote_request = "at_once"`, a candidate requests votes while its own vote is still being
+//! written. This is safe as long as no node becomes the leader while it could still forget its
+//! candidacy, so responses are buffered until its own vote is durable. If the candidate loses power
+//! in between, the requests were merely wasted. It may then vote for another node in that term,
+//! because its vote for itself was never counted.
+//!
+//! A candidate whose disk has been stalled for `disk_patience` does not send requests early,
+//! because the votes that it collected could not elect anyone during the stall.
+//!
+//! Source: section 9.3 of Ongaro's dissertation, which omits the candidate's write from the
+//! election time for this reason. A leader's entries are not handled here, because they are always
+//! sent immediately.
+//!
+//! With `heartbeat_answer = "at_once"`, a follower responds to heartbeats regardless of pending log
+//! writes. The response guarantees nothing about the log, only that the sender knows the term, so
+//! only the term must be durable.
+
+use host::{Host, Mono};
+use raft::eraftpb::{Message, MessageType};
+
+use super::Group;
+use crate::config::{HeartbeatAnswer, VoteRequest};
+use crate::event::RaftEvent;
+
+/// The state of a vote request that was sent before the candidate's own vote was durable.
+#[derive(Default)]
+pub(super) struct EarlyVoteRequest {
+    /// The number of the Ready that carries the candidate's own vote, and the vote's term.
+    vote: Option<(u64, u64)>,
+    /// Responses that arrived before the candidate's own vote was durable.
+    buffered: Vec<Message>,
+}
+
+impl EarlyVoteRequest {
+    pub(super) fn is_pending(&self) -> bool {
+        self.vote.is_some()
+    }
+}
+
+impl Group {
+    /// Returns whether the vote requests among the `messages` of Ready `number` are sent before it
+    /// is durable. If so, starts buffering their responses.
+    pub(crate) fn begin_early_vote_request(&mut self, number: u64, messages: &[Message]) -> bool {
+        if self.config.vote_request == VoteRequest::Durable {
+            return false;
+        }
+        let is_request = |m: &&Message| m.get_msg_type() == MessageType::MsgRequestVote;
+        let Some(request) = messages.iter().find(is_request) else { return false };
+        // Responses to an earlier request belong to an earlier term, so discard them.
+        self.early_vote_request =
+            EarlyVoteRequest { vote: Some((number, request.term)), buffered: Vec::new() };
+        true
+    }
+
+    /// Returns whether heartbeat responses can be sent without waiting for the disk.
+    pub(crate) fn sends_heartbeat_responses_early(&self) -> bool {
+        self.config.heartbeat_answer == HeartbeatAnswer::AtOnce
+            && self.durable_term == self.raw.store().hard_state().term
+    }
+
+    /// Called after a write completes. Records the term as durable if no other write is pending.
+    pub(crate) fn update_durable_term(&mut self) {
+        if self.pending_writes == 0 {
+            self.durable_term = self.raw.store().hard_state().term;
+        }
+    }
+
+    /// Buffers the message if it responds to an early vote request. Returns true if it was
+    /// buffered.
+    pub(super) fn buffer_vote_response(&mut self, message: &Message) -> bool {
+        let is_response = message.get_msg_type() == MessageType::MsgRequestVoteResponse
+            && self.early_vote_request.vote.is_some_and(|(_, term)| term == message.term);
+        if is_response {
+            self.early_vote_request.buffered.push(message.clone());
+        }
+        is_response
+    }
+
+    /// Called when Ready `number` is durable. If it carried this node's own vote, processes the
+    /// buffered responses.
+    pub(crate) fn release_vote_responses(&mut self, host: &Host, now: Mono, number: u64) {
+        let Some((_, term)) = self.early_vote_request.vote.filter(|(ready, _)| *ready == number)
+        else {
+            return;
+        };
+        let buffered = std::mem::take(&mut self.early_vote_request).buffered;
+        if self.self_vote_term < term {
+            self.self_vote_term = term;
+            let group = self.id;
+            let to = self.raw.raft.id;
+            host.emit(RaftEvent::VoteGranted { group, term, to });
+        }
+        for message in buffered {
+            self.step(host, now, message);
+        }
+    }
+}

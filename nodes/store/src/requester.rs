@@ -1,0 +1,355 @@
+//! The client's retry loop. It keeps one connection, to the presumed leader. It follows redirects,
+//! tries the next node after an error, and uses exponential backoff with jitter to avoid a
+//! thundering herd. A request is retried until it gets a definite reply or its deadline passes. The
+//! caller must ensure that retrying is safe.
+//!
+//! A `RetryPolicy` can change the timeout per attempt, disable backoff, or send a duplicate of
+//! every request. The reply to a duplicate is ignored, so a sent duplicate counts as an attempt
+//! with unknown outcome: it may be applied even if the original was rejected.
+
+use std::io;
+use std::time::Duration;
+
+use host::{Class, Host, Members, Mono, Receiver, Sender, Style};
+
+use crate::wire::{Reply, Request, decode_reply, encode_request};
+
+const CLIENT: Class = Class("client");
+/// How long to wait for a connection before trying another node.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long sent data may stay unacknowledged by the node's TCP stack before another node is tried.
+/// This detects a dead or partitioned host. A node that is merely slow to reply has until the
+/// attempt's timeout.
+const TCP_ACK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Requests above this size get the attempt's timeout instead of `TCP_ACK_TIMEOUT`, because a node
+/// may stop reading, and so acknowledge nothing, until it has memory for the whole request.
+const LARGE_REQUEST_BYTES: u64 = 4 << 20;
+/// The initial backoff. It doubles up to `MAX_BACKOFF`, and is randomised to between 50% and 150%.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(160);
+/// The minimum timeout of one attempt. An attempt normally gets a quarter of the operation's
+/// timeout.
+const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The delay between attempts without backoff, which models the client's own processing time.
+const DELAY_WITHOUT_BACKOFF: Duration = Duration::from_millis(2);
+
+/// Whether a client backs off between attempts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pauses {
+    /// Exponential backoff with jitter.
+    #[default]
+    Growing,
+    /// Retry immediately.
+    None,
+}
+
+/// When and where to send a duplicate of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DuplicateRequest {
+    /// The delay after the original request.
+    pub after: Duration,
+    /// Whether to send the duplicate to a different node.
+    pub elsewhere: bool,
+}
+
+/// A client's timeout, backoff and retry behaviour.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetryPolicy {
+    /// The timeout of one attempt. Defaults to a quarter of the operation's timeout, but at least
+    /// 500 ms.
+    pub each: Option<Duration>,
+    /// The backoff between attempts.
+    pub pauses: Pauses,
+    /// If set, every request is sent twice.
+    pub twice: Option<DuplicateRequest>,
+    /// Disables retries: the client follows redirects to a leader, but gives up after any other
+    /// attempt without a definite reply. An attempt may then use the operation's whole timeout.
+    pub once: bool,
+}
+
+/// Returns the retry policy for the next attempt.
+pub(crate) type PolicyFn = Box<dyn Fn() -> RetryPolicy + Send + Sync>;
+
+/// The time limits of one operation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts {
+    deadline: Mono,
+    /// The default timeout of one attempt.
+    per_attempt: Duration,
+}
+
+/// Why an attempt got no reply.
+enum AttemptError {
+    /// The request was not sent.
+    Unsent(io::Error),
+    /// The request may have reached the node.
+    Sent(io::Error),
+}
+
+/// Returns whether the request of this attempt may have been applied, or may still be. With a
+/// duplicate, that is true even after a rejection, because the duplicate's reply is ignored.
+fn may_be_applied(attempt: &Result<Reply, AttemptError>, duplicated: bool) -> bool {
+    match attempt {
+        Ok(Reply::OutcomeUnknown) | Err(AttemptError::Sent(_)) => true,
+        Ok(_) => duplicated,
+        Err(AttemptError::Unsent(_)) => false,
+    }
+}
+
+/// The result of sending a request with retries.
+pub(crate) struct RequestResult {
+    /// The definite reply, if any: never `Redirect`, `Busy` or `OutcomeUnknown`.
+    pub(crate) reply: Option<Reply>,
+    /// Whether any attempt or duplicate was sent and has an unknown outcome.
+    pub(crate) maybe_applied: bool,
+    /// Which nodes were reached, to explain a missing reply.
+    pub(crate) contact: Contact,
+}
+
+/// How far a client got in reaching the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contact {
+    /// No node replied.
+    NoReply,
+    /// Some nodes replied, but they have no leader, or the leader did not reply.
+    NoLeader,
+    /// A node redirected to a leader that is not in the client's member list.
+    UnknownLeader,
+}
+
+/// Sends requests to the cluster, with redirects and retries.
+pub(crate) struct Requester {
+    host: Host,
+    pub(crate) members: Members,
+    id: u64,
+    /// The index in `members.all` of the node that gets the next request.
+    target: usize,
+    connection: Option<(Sender, Receiver)>,
+    requests: u64,
+    /// The number of consecutive failed attempts.
+    failed_attempts: u32,
+    pub(crate) policy_fn: Option<PolicyFn>,
+    policy: RetryPolicy,
+}
+
+impl Requester {
+    pub(crate) fn new(host: Host, members: Members, id: u64) -> Requester {
+        assert!(!members.all.is_empty(), "a client needs at least one member");
+        let target = (id % members.all.len() as u64) as usize;
+        let policy_fn = None;
+        let policy = RetryPolicy::default();
+        Requester {
+            host,
+            members,
+            id,
+            target,
+            connection: None,
+            requests: 0,
+            failed_attempts: 0,
+            policy_fn,
+            policy,
+        }
+    }
+
+    pub(crate) fn timeouts(&self, within: Duration) -> Timeouts {
+        Timeouts {
+            deadline: self.host.now() + within,
+            per_attempt: MIN_ATTEMPT_TIMEOUT.max(within / 4),
+        }
+    }
+
+    /// Sends a request, and retries until it gets a definite reply or the deadline passes.
+    pub(crate) async fn send(&mut self, request: &Request, timeouts: Timeouts) -> RequestResult {
+        let mut maybe_applied = false;
+        let mut contact = Contact::NoReply;
+        while !self.time_left(timeouts).is_zero() {
+            let attempt = self.attempt(request, timeouts).await;
+            if attempt.is_ok() {
+                contact = Contact::NoLeader;
+            }
+            maybe_applied |= may_be_applied(&attempt, self.policy.twice.is_some());
+            match attempt {
+                Ok(Reply::Redirect { leader: 0 } | Reply::Busy | Reply::OutcomeUnknown)
+                | Err(_)
+                    if self.policy.once =>
+                {
+                    // The next operation starts with another node.
+                    self.connection = None;
+                    self.target = (self.target + 1) % self.members.all.len();
+                    break;
+                }
+                Ok(Reply::Redirect { leader }) => {
+                    if leader > 0 && self.members.get(leader).is_none() {
+                        contact = Contact::UnknownLeader;
+                    }
+                    self.switch_node(leader, timeouts).await;
+                }
+                Ok(Reply::Busy) => self.back_off(timeouts).await,
+                Ok(Reply::OutcomeUnknown) | Err(_) => self.switch_node(0, timeouts).await,
+                Ok(reply) => {
+                    self.failed_attempts = 0;
+                    return RequestResult { reply: Some(reply), maybe_applied, contact };
+                }
+            }
+        }
+        RequestResult { reply: None, maybe_applied, contact }
+    }
+
+    /// Sends a request once, to the member at index `at`, without following redirects.
+    pub(crate) async fn send_to_node(
+        &mut self,
+        at: usize,
+        request: &Request,
+        within: Duration,
+    ) -> io::Result<Reply> {
+        if at != self.target {
+            self.connection = None;
+            self.target = at;
+        }
+        let deadline = self.host.now() + within;
+        let attempt = self.attempt(request, Timeouts { deadline, per_attempt: within }).await;
+        attempt.map_err(|(AttemptError::Unsent(why) | AttemptError::Sent(why))| why)
+    }
+
+    /// Switches to `leader` if it is known, and otherwise to the next node after a backoff.
+    /// Redirects are ignored after as many failed attempts as there are members: nodes that
+    /// redirect in a loop may have been removed without learning of it.
+    async fn switch_node(&mut self, leader: u64, timeouts: Timeouts) {
+        self.connection = None;
+        let known = self.members.all.iter().position(|m| m.id == leader);
+        let follow_redirect = (self.failed_attempts as usize) < self.members.all.len();
+        match known.filter(|at| *at != self.target && follow_redirect) {
+            Some(at) => {
+                self.target = at;
+                self.failed_attempts += 1;
+            }
+            None => {
+                self.target = (self.target + 1) % self.members.all.len();
+                self.back_off(timeouts).await;
+            }
+        }
+    }
+
+    async fn back_off(&mut self, timeouts: Timeouts) {
+        if self.policy.pauses == Pauses::None {
+            self.failed_attempts += 1;
+            let clock = self.host.clock();
+            return clock
+                .sleep_until(timeouts.deadline.min(clock.now() + DELAY_WITHOUT_BACKOFF))
+                .await;
+        }
+        let backoff = (INITIAL_BACKOFF * (1 << self.failed_attempts.min(3))).min(MAX_BACKOFF);
+        self.failed_attempts += 1;
+        let shortest = backoff / 2;
+        let longest = backoff * 3 / 2;
+        let mut rng = self.host.rng("client_pause", self.id << 32 | self.requests);
+        let ns = rng.between(shortest.as_nanos() as u64, longest.as_nanos() as u64);
+        let clock = self.host.clock();
+        clock.sleep_until(timeouts.deadline.min(clock.now() + Duration::from_nanos(ns))).await;
+    }
+
+    fn time_left(&self, timeouts: Timeouts) -> Duration {
+        timeouts.deadline.since(self.host.now())
+    }
+
+    /// Sends one request to the current node and waits for the reply. Drops the connection if none
+    /// arrives.
+    async fn attempt(
+        &mut self,
+        request: &Request,
+        timeouts: Timeouts,
+    ) -> Result<Reply, AttemptError> {
+        self.requests += 1;
+        let id = self.requests;
+        self.policy = self.policy_fn.as_ref().map_or(self.policy, |policy_fn| policy_fn());
+        self.connect(timeouts).await.map_err(AttemptError::Unsent)?;
+        let (mut tx, mut rx) = self.connection.take().expect("connected above");
+        let default_timeout = if self.policy.once { Duration::MAX } else { timeouts.per_attempt };
+        let within = self.time_left(timeouts).min(self.policy.each.unwrap_or(default_timeout));
+        let frame = encode_request(id, request);
+        let is_large = frame.len() > LARGE_REQUEST_BYTES;
+        if is_large {
+            tx.give_up_after(within.max(TCP_ACK_TIMEOUT));
+        }
+        let exchange = async {
+            tx.send(CLIENT, frame).await?;
+            loop {
+                let frame = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+                let (reply_id, reply) = decode_reply(&frame).ok_or(io::ErrorKind::InvalidData)?;
+                if reply_id == id {
+                    return io::Result::Ok(reply);
+                }
+            }
+        };
+        if let Some(duplicate) = self.policy.twice {
+            self.send_duplicate(duplicate, id, request);
+        }
+        match self.host.clock().within(within, exchange).await {
+            Some(Ok(reply)) => {
+                if is_large {
+                    tx.give_up_after(TCP_ACK_TIMEOUT);
+                }
+                self.connection = Some((tx, rx));
+                Ok(reply)
+            }
+            Some(Err(why)) => Err(AttemptError::Sent(why)),
+            None => {
+                tx.abort();
+                Err(AttemptError::Sent(io::Error::new(io::ErrorKind::TimedOut, "no reply in time")))
+            }
+        }
+    }
+
+    /// Sends a duplicate of the request, with the same id, from a separate task.
+    fn send_duplicate(&self, duplicate: DuplicateRequest, id: u64, request: &Request) {
+        let nodes = &self.members.all;
+        let to = (self.target + usize::from(duplicate.elsewhere)) % nodes.len();
+        let addr = nodes[to].client_addr.clone();
+        let frame = encode_request(id, request);
+        let host = self.host.clone();
+        let copy = async move {
+            let clock = host.clock();
+            clock.sleep(duplicate.after).await;
+            let Ok(conn) = host.net().dial(&addr, CONNECT_TIMEOUT, Style::Stream).await else {
+                return;
+            };
+            let (mut tx, mut rx) = conn.split();
+            if tx.send(CLIENT, frame).await.is_ok() {
+                // Wait for the reply: closing earlier could reset the connection before the node
+                // reads the request.
+                let _ = clock.within(MIN_ATTEMPT_TIMEOUT, rx.recv()).await;
+            }
+        };
+        drop(self.host.thread("copies").spawn("client_copy", copy));
+    }
+
+    async fn connect(&mut self, timeouts: Timeouts) -> io::Result<()> {
+        if self.connection.is_none() {
+            let addr = &self.members.all[self.target].client_addr;
+            let within = CONNECT_TIMEOUT.min(self.time_left(timeouts));
+            let (tx, rx) = self.host.net().dial(addr, within, Style::Stream).await?.split();
+            tx.give_up_after(TCP_ACK_TIMEOUT);
+            self.connection = Some((tx, rx));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duplicate_may_be_applied_although_original_was_rejected() {
+        let error = || io::Error::from(io::ErrorKind::TimedOut);
+        for duplicated in [false, true] {
+            assert!(may_be_applied(&Ok(Reply::OutcomeUnknown), duplicated));
+            assert!(may_be_applied(&Err(AttemptError::Sent(error())), duplicated));
+            assert!(!may_be_applied(&Err(AttemptError::Unsent(error())), duplicated));
+            for reply in [Reply::Busy, Reply::Redirect { leader: 2 }, Reply::NoSession] {
+                assert_eq!(may_be_applied(&Ok(reply), duplicated), duplicated);
+            }
+        }
+    }
+}

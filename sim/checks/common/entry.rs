@@ -1,0 +1,43 @@
+//! Constructors for a check's `WORD`, its entry in the registry.
+
+use seed::check::Check;
+use seed::registry::{CheckDefinition, MakeCheck, Property};
+
+/// Creates a registry entry without a name. The list in the directory's `mod.rs` names it after its
+/// module.
+const fn unnamed(property: Property, about: &'static str, make: MakeCheck) -> CheckDefinition {
+    CheckDefinition { word: "", about, claim: property, make }
+}
+
+/// An invariant: it must hold at every moment.
+pub(crate) const fn always(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed(Property::Always, about, make)
+}
+
+/// A liveness property: it must eventually hold after all faults are healed.
+pub(crate) const fn eventually(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed(Property::Eventually, about, make)
+}
+
+/// A situation that some runs of a sweep should reach.
+pub(crate) const fn sometimes(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed(Property::Sometimes, about, make)
+}
+
+/// A group of metrics that every run collects.
+pub(crate) const fn metric_group(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed(Property::Measures, about, make)
+}
+
+/// Creates a check that takes no argument.
+pub(crate) fn without_argument<C: Check + Default + 'static>(
+    argument: Option<&str>,
+) -> Result<Box<dyn Check>, String> {
+    reject_argument(argument).map(|()| Box::new(C::default()) as Box<dyn Check>)
+}
+
+/// Fails if the scenario passed an argument to the check.
+pub(crate) fn reject_argument(argument: Option<&str>) -> Result<(), String> {
+    let error = |text| format!("this check takes no argument; remove `({text})`");
+    argument.map_or(Ok(()), |text| Err(error(text)))
+}

@@ -1,0 +1,517 @@
+//! Saved plans, which `shrink --keep` writes to `faults/plans`. Every sweep first replays the saved
+//! plans of its scenario, with the injected bugs, settings and interleaving that they were saved
+//! with.
+//!
+//! A plan without an injected bug records a real failure, and fails the sweep for as long as it
+//! reproduces. Once the bug is fixed, the plan `passes` and serves as a regression test. A plan
+//! with an injected bug is a regression test for the checks: it must keep failing, and is then
+//! `caught`.
+//!
+//! A plan's *envelope* identifies what it was recorded with: the version, the build, the sources of
+//! the nodes and simulator, the lock file, and the scenario's values.
+//!
+//! - If the envelope still matches, a plan that does not fail indicates nondeterminism. Its status
+//!   is `escaped` or `passes`, and the sweep exits with 4.
+//! - If it does not match, the same fault times may narrowly miss the bug, so the plan is also
+//!   tried under other interleavings. A real failure `passes` only if it reproduces under none of
+//!   them. Such plans share a budget of extra runs, so that many of them do not delay a sweep.
+//! - A plan with an injected bug is `missed` if no interleaving triggers the bug. This does not
+//!   show that the check is broken, so the sweep does not fail; shrink a new seed.
+//! - A plan that uses a name or host that no longer exists is `unreadable`, and the reason is
+//!   reported.
+//!
+//! A sweep writes to the directory only with `--keep`, which updates the envelope of plans that
+//! still reproduce. Sources are hashed from the project's directory. If there are none, as in a
+//! user's own project, the hash of the executable is used instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use host::text;
+use host::text::quoted;
+use seed::digest::Digest;
+use seed::doc::{Doc, Reader};
+use seed::history::Trace;
+use seed::outcome::{Outcome, exit};
+use seed::plan::{Expect, Plan};
+use seed::run::Options;
+use seed::scenario::Scenario;
+use serde::{Serialize, Serializer};
+
+use crate::changes::{Changes, split_setting};
+use crate::error::{Error, worst};
+use crate::files::write_atomically;
+use crate::origin::Origin;
+use crate::session::Session;
+use crate::shrink::Failure as Kind;
+
+/// The directory of saved plans, relative to the project root.
+const PLANS_DIR: &str = "faults/plans";
+/// The source directories that can affect a run.
+#[rustfmt::skip]
+const SOURCES: [&str; 10] = [
+    "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
+    "sim/programs", "sim/catalog",
+];
+/// The maximum number of plans with the same scenario, check and seed.
+const SAME_NAME_MAX: u32 = 100;
+/// The maximum number of other interleavings to try for a plan that does not reproduce.
+const RETRIES_MAX: u64 = 16;
+/// The budget of extra interleavings that all plans without an injected bug share. Each plan gets
+/// at least one.
+const SHARED_RETRIES: u64 = 64;
+
+host::settings! {
+    /// The result of replaying a saved plan.
+    pub enum Status {
+        /// The plan reproduces the recorded failure.
+        Fails = "fails",
+        /// The plan fails, but with a different check or class.
+        FailsOtherwise = "fails_otherwise",
+        /// The plan no longer fails.
+        Passes = "passes",
+        /// The check still catches the plan's injected bug, as it should.
+        Caught = "caught",
+        /// The plan's injected bug no longer causes the recorded failure, although the code and
+        /// scenario are unchanged.
+        Escaped = "escaped",
+        /// The plan no longer triggers its injected bug, after a change to the code or scenario.
+        Missed = "missed",
+        /// The plan cannot be run, because it was saved with different code or a different
+        /// scenario.
+        Unreadable = "unreadable",
+    }
+}
+
+impl Serialize for Status {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.word())
+    }
+}
+
+/// The report on one replayed saved plan.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// The plan file, relative to the project root.
+    #[serde(rename = "plan")]
+    pub file: PathBuf,
+    /// The result of the replay.
+    pub status: Status,
+    /// The entries of the plan's envelope that no longer match.
+    pub stale: Vec<String>,
+    /// Whether the file was rewritten with the current envelope.
+    pub renewed: bool,
+    /// The check that failed or was expected to fail, or `-` if the file does not name one.
+    pub check: String,
+    /// The reason why the plan could not be run.
+    pub why: Option<String>,
+    /// The plan's contribution to the sweep's exit code.
+    #[serde(skip)]
+    pub code: i32,
+    /// The command that replays the plan.
+    pub again: String,
+}
+
+/// Replays the saved plans of a scenario, in file name order. If `renew` is set, updates the
+/// envelope of those that still reproduce.
+pub fn replay(
+    session: &Session,
+    scenario_name: &str,
+    scenario: &Scenario,
+    renew: bool,
+) -> Result<Vec<Replayed>, Error> {
+    let root = session.root();
+    let prefix = format!("{}-", sanitise(&scenario.name));
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root.join(PLANS_DIR)).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(&prefix) && text::is_toml(&name) {
+            files.push(Path::new(PLANS_DIR).join(name));
+        }
+    }
+    files.sort();
+    let plans: Vec<_> = files.iter().map(|f| session.plan(&root.join(f), scenario)).collect();
+    let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
+    let real_failures = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
+    let policy = ReplayPolicy { renew, real_failures };
+    let mut replayed = Vec::new();
+    for (file, plan) in files.into_iter().zip(plans) {
+        let run = plan.and_then(|plan| {
+            let expect = plan.expect.clone();
+            expect
+                .map(|expect| {
+                    replay_plan(session, scenario_name, file.clone(), plan, &expect, policy)
+                })
+                .transpose()
+        });
+        match run {
+            Ok(run) => replayed.extend(run),
+            Err(error) => {
+                replayed.push(report_unreadable(session, scenario_name, scenario, file, error)?)
+            }
+        }
+    }
+    Ok(replayed)
+}
+
+/// The settings shared by all replays of a sweep: whether to update stale envelopes, and the number
+/// of plans without an injected bug.
+#[derive(Clone, Copy)]
+struct ReplayPolicy {
+    renew: bool,
+    real_failures: u64,
+}
+
+/// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
+/// is simply invalid, and `error` is returned.
+fn report_unreadable(
+    session: &Session,
+    scenario_name: &str,
+    scenario: &Scenario,
+    file: PathBuf,
+    error: Error,
+) -> Result<Replayed, Error> {
+    let root = session.root();
+    let text = text::read(&root.join(&file)).unwrap_or_default();
+    let Ok(doc) = Doc::parse(&file.display().to_string(), &text, "") else { return Err(error) };
+    let mut reader = Reader::new(&doc);
+    let mut recorded = BTreeMap::new();
+    for name in doc.children("envelope") {
+        recorded.extend(reader.one("envelope", &name).map(|hash| (name, hash)));
+    }
+    let sets = reader.many("expect", "sets");
+    let sets: Vec<(String, String)> = sets.iter().filter_map(|set| split_setting(set)).collect();
+    let current = match session.scenario(scenario_name, &sets) {
+        Ok(scenario) => envelope(&root, &scenario)?,
+        // The saved settings once loaded, so the scenario has changed. Hash it without them.
+        Err(_) => envelope(&root, scenario)?,
+    };
+    let stale = stale_entries(&recorded, &current);
+    if recorded.is_empty() || stale.is_empty() {
+        return Err(error);
+    }
+    let check = reader.one("expect", "check").unwrap_or_else(|| "-".to_string());
+    let again =
+        format!("{} run {} --plan {}", session.registry.program(), quoted(scenario_name), {
+            quoted(&file.display().to_string())
+        });
+    let status = Status::Unreadable;
+    let why = Some(error.text);
+    Ok(Replayed { file, status, stale, renewed: false, check, why, code: exit::OK, again })
+}
+
+/// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
+/// executable's hash varies between machines. It counts only as the value of `nodes`, when there
+/// are no sources.
+fn stale_entries(
+    recorded: &BTreeMap<String, String>,
+    current: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let names: BTreeSet<&String> = current.keys().chain(recorded.keys()).collect();
+    let differs = |name: &&String| *name != "build" && recorded.get(*name) != current.get(*name);
+    names.into_iter().filter(differs).cloned().collect()
+}
+
+/// A saved plan, ready to run.
+struct Trial<'a> {
+    session: &'a Session,
+    file: &'a Path,
+    scenario: Arc<Scenario>,
+    options: Options,
+    expect: &'a Expect,
+}
+
+impl Trial<'_> {
+    fn run_with_interleaving(&self, weave: u64) -> Result<Outcome, Error> {
+        let options = Options { weave, ..self.options.clone() };
+        let run = seed::run::run(&self.scenario, self.session.registry, &options);
+        run.map_err(|why| plan_error(self.file, Error::data(why)))
+    }
+
+    /// Whether a run failed with the check and class that the plan recorded.
+    fn reproduces(&self, outcome: &Outcome) -> bool {
+        let kind = Kind::of(outcome, &self.scenario);
+        kind.is_some_and(|k| k.check == self.expect.check && k.class.word() == self.expect.class)
+    }
+
+    /// Runs the recorded interleaving and up to `retries` others, until one reproduces the failure.
+    /// Returns an outcome and its interleaving, as [`first_reproducing`] does.
+    fn try_reproduce(&self, retries: u64) -> Result<(Outcome, u64), Error> {
+        first_reproducing(self.expect.weave, retries, |weave| {
+            let outcome = self.run_with_interleaving(weave)?;
+            let reproduced = self.reproduces(&outcome);
+            Ok((outcome, reproduced))
+        })
+    }
+}
+
+/// Tries the `recorded` interleaving and then up to `retries` others. Returns the result and
+/// interleaving of the first run that reproduces the failure, or of the recorded one if none does.
+fn first_reproducing<T>(
+    recorded: u64,
+    retries: u64,
+    mut run: impl FnMut(u64) -> Result<(T, bool), Error>,
+) -> Result<(T, u64), Error> {
+    let (outcome, reproduced) = run(recorded)?;
+    let retries = if reproduced { 0 } else { retries };
+    for weave in (0..).filter(|weave| *weave != recorded).take(retries as usize) {
+        if let (other, true) = run(weave)? {
+            return Ok((other, weave));
+        }
+    }
+    Ok((outcome, recorded))
+}
+
+/// Returns the number of other interleavings to try for a plan, which is 0 if nothing has changed.
+/// Plans without an injected bug, of which there are `real_failures`, split a shared budget.
+fn retry_count(expect: &Expect, changed: bool, real_failures: u64) -> u64 {
+    match (changed, expect.plants.is_empty()) {
+        (false, _) => 0,
+        (true, false) => RETRIES_MAX,
+        (true, true) => (SHARED_RETRIES / real_failures.max(1)).clamp(1, RETRIES_MAX),
+    }
+}
+
+fn plan_error(file: &Path, error: Error) -> Error {
+    Error::data(format!("{}: {}", file.display(), error.text))
+}
+
+/// Replays one saved plan and classifies the result.
+fn replay_plan(
+    session: &Session,
+    scenario_name: &str,
+    file: PathBuf,
+    plan: Plan,
+    expect: &Expect,
+    policy: ReplayPolicy,
+) -> Result<Replayed, Error> {
+    let mut changes = Changes {
+        sets: expect.sets.iter().filter_map(|set| split_setting(set)).collect(),
+        plan: None,
+        faults_only: false,
+        plants: expect.plants.clone(),
+        mute: expect.mute.clone(),
+        interleaving: expect.weave,
+        ..Changes::default()
+    };
+    let scenario =
+        session.scenario(scenario_name, &changes.sets).map_err(|why| plan_error(&file, why))?;
+    let seed = plan.seed.or(Some(0));
+    let options = session.options(&scenario, seed, &changes, Trace::Off);
+    let options = options.map_err(|why| plan_error(&file, why))?;
+    let options = Options { plan: Some(plan.clone()), ..options };
+    let current = envelope(&session.root(), &scenario)?;
+    let stale = stale_entries(&expect.envelope, &current);
+    let trial = Trial { session, file: &file, scenario, options, expect };
+    let (outcome, weave) =
+        trial.try_reproduce(retry_count(expect, !stale.is_empty(), policy.real_failures))?;
+    let reproduced = trial.reproduces(&outcome);
+    let failed = Kind::of(&outcome, &trial.scenario);
+    let status = match (reproduced, expect.plants.is_empty(), &failed) {
+        (true, true, _) => Status::Fails,
+        (true, false, _) => Status::Caught,
+        (false, true, Some(_)) => Status::FailsOtherwise,
+        (false, true, None) => Status::Passes,
+        (false, false, _) if stale.is_empty() => Status::Escaped,
+        (false, false, _) => Status::Missed,
+    };
+    let code = match status {
+        Status::Fails | Status::FailsOtherwise => outcome.exit_code(),
+        Status::Passes | Status::Escaped if stale.is_empty() => exit::NONDETERMINISM,
+        _ => exit::OK,
+    };
+    let renewed = policy.renew && !stale.is_empty() && reproduced;
+    if renewed {
+        let expect = Expect { weave, digest: outcome.digest, envelope: current, ..expect.clone() };
+        let plan = Plan { expect: Some(expect), ..plan };
+        write_atomically(&session.root().join(&file), &plan.artifact())?;
+    }
+    let check = match (status, failed) {
+        (Status::FailsOtherwise, Some(kind)) => kind.check,
+        _ => expect.check.clone(),
+    };
+    (changes.plan, changes.interleaving) = (Some(file.clone()), weave);
+    // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
+    // otherwise apply.
+    changes.faults_only = weave == 0 && expect.weave != 0;
+    let again = format!(
+        "{} run {}{}",
+        session.registry.program(),
+        quoted(scenario_name),
+        changes.shell_arguments()
+    );
+    Ok(Replayed { file, status, stale, renewed, check, why: None, code, again })
+}
+
+/// Returns the saved plans' contribution to a sweep's exit code.
+pub(crate) fn exit_code(replayed: &[Replayed]) -> i32 {
+    worst(replayed.iter().map(|r| r.code))
+}
+
+/// Chooses the path for a plan, relative to the project root: in `scratch` if given, or else in the
+/// directory of saved plans. The file name is sanitised. It gets a numeric suffix if a plan of that
+/// name has different injected bugs, settings or muted checks.
+pub fn path(root: &Path, plan: &Plan, scratch: Option<&Path>) -> Result<PathBuf, Error> {
+    let dir = scratch.unwrap_or(Path::new(PLANS_DIR));
+    let dir = dir.strip_prefix(root).unwrap_or(dir);
+    let full_dir = root.join(dir);
+    fs::create_dir_all(&full_dir).map_err(|e| Error::io(&full_dir, &e))?;
+    let expect = plan.expect.clone().unwrap_or_default();
+    let scenario = sanitise(plan.scenario.as_deref().unwrap_or("plan"));
+    let stem = format!("{scenario}-{}-{}", sanitise(&expect.check), plan.seed.unwrap_or(0));
+    let is_usable = |path: &Path| {
+        let Ok(text) = text::read(&root.join(path)) else {
+            return !root.join(path).exists();
+        };
+        let list_matches = |name: &str, values: &[String]| {
+            let line = text.lines().find(|l| l.starts_with(&format!("{name} = [")));
+            let quoted: Vec<String> = values.iter().map(|w| format!("{w:?}")).collect();
+            line.map_or(values.is_empty(), |l| l == format!("{name} = [{}]", quoted.join(", ")))
+        };
+        list_matches("plants", &expect.plants)
+            && list_matches("sets", &expect.sets)
+            && list_matches("mute", &expect.mute)
+    };
+    let named =
+        |n: u32| dir.join(if n == 1 { format!("{stem}.toml") } else { format!("{stem}-{n}.toml") });
+    let free = (1..=SAME_NAME_MAX).map(named).find(|path| is_usable(path));
+    free.ok_or_else(|| {
+        Error::data(format!(
+            "too many plans are named {stem} (the limit is {SAME_NAME_MAX}); delete some of them"
+        ))
+    })
+}
+
+/// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
+fn sanitise(name: &str) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
+    name.chars().take(64).map(plain).collect()
+}
+
+/// Returns the current envelope: named hashes of everything that a plan's outcome depends on.
+pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, String>, Error> {
+    let mut sources = Vec::new();
+    for dir in SOURCES {
+        collect_sources(&root.join(dir), &mut sources);
+    }
+    sources.sort();
+    let hash = |files: &[PathBuf]| {
+        let mut digest = Digest::default();
+        for file in files {
+            let bytes = fs::read(file).map_err(|e| Error::io(file, &e))?;
+            let name = file.strip_prefix(root).unwrap_or(file).display().to_string();
+            digest.add(|b| b.extend_from_slice(name.as_bytes()));
+            digest.add(|b| b.extend_from_slice(&bytes));
+        }
+        Ok::<String, Error>(digest.hex()[..16].to_string())
+    };
+    let lock = root.join("Cargo.lock");
+    let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
+    let Origin { version, build, scenario } = Origin::current(scenario);
+    let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? };
+    let parts = [
+        ("tool", version),
+        ("build", build),
+        ("nodes", nodes),
+        ("lock", lock),
+        ("scenario", scenario),
+    ];
+    Ok(parts.map(|(name, hash)| (name.to_string(), hash)).into())
+}
+
+/// Appends all Rust source files under `dir` to `out`, skipping `tests` and `target` directories.
+fn collect_sources(dir: &Path, out: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if path.is_dir() && name != "tests" && name != "target" {
+            collect_sources(&path, out);
+        } else if name.ends_with(".rs") {
+            out.push(path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The crates that only parse arguments and print results cannot affect a run, so they are
+    /// exempt.
+    #[test]
+    fn sources_cover_every_crate_that_affects_a_run() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap();
+        let path =
+            |line: &str| Some(line.split_once("{ path = \"")?.1.split('"').next()?.to_string());
+        let paths: Vec<String> = manifest.lines().filter_map(path).collect();
+        assert!(paths.len() >= 8, "{paths:?}");
+        let tools = ["sim/cli", "sim/report", "sim/tune", "sim/reproduce"];
+        for path in paths.iter().filter(|path| !tools.contains(&path.as_str())) {
+            assert!(SOURCES.iter().any(|dir| Path::new(path).starts_with(dir)), "{path}");
+        }
+    }
+
+    /// After a code change, an unfixed bug may reproduce only under another interleaving.
+    #[test]
+    fn stale_plan_is_retried_under_other_interleavings() {
+        let expect = |plants: &[&str]| Expect {
+            plants: plants.iter().map(ToString::to_string).collect(),
+            ..Expect::default()
+        };
+        let failure = expect(&[]);
+        let plant = expect(&["a"]);
+        assert_eq!([&failure, &plant].map(|e| retry_count(e, false, 1)), [0, 0]);
+        assert_eq!(
+            [1, 4, 16, 1000].map(|found| retry_count(&failure, true, found)),
+            [16, 16, 4, 1]
+        );
+        assert_eq!(retry_count(&plant, true, 1000), 16);
+
+        let tried = |recorded: u64, others: u64, fails: u64| {
+            let mut runs = Vec::new();
+            let found = first_reproducing(recorded, others, |weave| {
+                runs.push(weave);
+                Ok((weave, weave == fails))
+            });
+            (found.unwrap(), runs)
+        };
+        assert_eq!(tried(1, 16, 3), ((3, 3), vec![1, 0, 2, 3]));
+        assert_eq!(tried(1, 16, 1), ((1, 1), vec![1]));
+        assert_eq!(tried(1, 2, 3), ((1, 1), vec![1, 0, 2]));
+    }
+
+    #[test]
+    fn sanitised_name_cannot_escape_the_directory() {
+        assert_eq!(sanitise("../../Etc/passwd"), "______etc_passwd");
+        assert_eq!(sanitise(&"a".repeat(500)).len(), 64);
+    }
+
+    #[test]
+    fn plan_with_other_injected_bugs_is_not_overwritten() {
+        let root = std::env::temp_dir().join(format!("wavetank-kept-{}", std::process::id()));
+        let plan = |plants: &[&str]| Plan {
+            scenario: Some("swarm".into()),
+            seed: Some(7),
+            expect: Some(Expect {
+                check: "read_fresh".into(),
+                class: "safety".into(),
+                plants: plants.iter().map(|p| (*p).to_string()).collect(),
+                ..Expect::default()
+            }),
+            ..Plan::default()
+        };
+        let first = path(&root, &plan(&["a", "b"]), None).unwrap();
+        assert_eq!(first, Path::new("faults/plans/swarm-read_fresh-7.toml"));
+        fs::write(root.join(&first), plan(&["a", "b"]).artifact()).unwrap();
+        assert_eq!(path(&root, &plan(&["a", "b"]), None).unwrap(), first);
+        for other in [&["b"][..], &[]] {
+            let second = path(&root, &plan(other), None).unwrap();
+            assert_eq!(second, Path::new("faults/plans/swarm-read_fresh-7-2.toml"));
+        }
+        fs::remove_dir_all(&root).unwrap();
+    }
+}

@@ -1,0 +1,495 @@
+//! The terminal report of one run: the verdict, the violated check, the injected faults, the
+//! timeline, the metrics, and the command that reruns it. If the scenario has a fix, its metrics
+//! appear alongside. Rendering is pure, so golden files hold exactly what users see, apart from the
+//! masked digest.
+
+mod evidence;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use kernel::check::{FinalFault, Measure};
+use kernel::claims::Simulated;
+use kernel::diagnosis::Diagnosis;
+use kernel::evidence::Evidence;
+use kernel::outcome::{Class, Outcome, SymptomResult, Verdict, Violation, exit};
+use kernel::plan::Fired;
+use kernel::registry::Registry;
+use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, show};
+use kernel::scenario::{Scenario, Symptom};
+
+use crate::glossary::{head, heads};
+use crate::run::idle;
+use crate::run::timeline;
+use crate::table::{row, table, with_row_notes, wrapped};
+use crate::terminal::Paint;
+use crate::text::{grouped, humanise_units, seconds};
+use host::text::quoted;
+use kernel::origin::Origin;
+use kernel::session::Session;
+
+pub(crate) use evidence::labelled;
+
+/// The default for runs whose evidence was not kept.
+static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
+
+/// The column at which the verdict starts in the first line.
+const VERDICT_AT: usize = 82;
+
+/// A run's outcome, with the context needed to render it.
+#[derive(Clone)]
+pub struct RunReport<'a> {
+    /// The scenario as the user named it: a name or a path.
+    pub scenario_arg: &'a str,
+    /// The parsed scenario.
+    pub scenario: &'a Scenario,
+    /// The registry, for the descriptions of checks and the program's name.
+    pub registry: &'a Registry,
+    /// The command-line options that modified the scenario.
+    pub change_args: String,
+    /// The result of the run.
+    pub outcome: &'a Outcome,
+    /// The evidence for the verdict.
+    pub evidence: &'a Evidence,
+    /// The result of rerunning the seed without the final fault.
+    pub diagnosis: Option<Diagnosis>,
+    /// The result of the scenario's fix (`shows.cure`) with the same seed.
+    pub fix: Option<&'a Outcome>,
+    /// Whether to use colours.
+    pub paint: Paint,
+    /// Whether to print the digest. Golden files mask it.
+    pub digest: Digest,
+    /// Whether the trace is printed after the report.
+    pub with_trace: bool,
+    /// Which metrics to print.
+    pub metrics: MetricFilter,
+}
+
+/// Which of a run's metrics are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetricFilter {
+    /// The metrics that the scenario lists, followed by all other nonzero ones.
+    All,
+    /// Only the metrics that the scenario lists.
+    Listed,
+}
+
+/// Returns the metrics that a scenario lists: its columns, and those used by its symptoms and
+/// claims.
+pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
+    let mut names: Vec<&str> = scenario.columns.iter().map(String::as_str).collect();
+    for (_, symptom) in scenario.shows.iter().flat_map(|shows| &shows.symptoms) {
+        if let Symptom::Measured { name, .. } = symptom {
+            names.push(name);
+        }
+    }
+    for row in &scenario.claims.rows {
+        match &row.simulated {
+            Simulated::Measure(name, _) => names.push(name),
+            Simulated::Order(of, _) => {
+                names.extend(
+                    of.iter().filter(|(other, _)| other.is_none()).map(|(_, n)| n.as_str()),
+                );
+            }
+            Simulated::Setting(_) => {}
+        }
+    }
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(*name));
+    names
+}
+
+/// Whether the digest is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Digest {
+    /// Print the first 12 digits.
+    Shown,
+    /// Omit the digest and the build, which change with every code change.
+    Masked,
+}
+
+impl<'a> RunReport<'a> {
+    /// Creates the default terminal report for a run of an unmodified scenario.
+    pub fn new(
+        session: &Session,
+        scenario_arg: &'a str,
+        scenario: &'a Scenario,
+        outcome: &'a Outcome,
+    ) -> RunReport<'a> {
+        RunReport {
+            scenario_arg,
+            scenario,
+            registry: session.registry,
+            change_args: String::new(),
+            outcome,
+            evidence: &NO_EVIDENCE,
+            diagnosis: None,
+            fix: None,
+            paint: Paint::stdout(),
+            digest: Digest::Shown,
+            with_trace: false,
+            metrics: MetricFilter::All,
+        }
+    }
+
+    /// Renders the report.
+    pub fn render(&self) -> String {
+        let mut parts = vec![self.header()];
+        if let Some(violation) = self.deciding_violation() {
+            parts.push(self.violation(violation));
+        }
+        parts.extend(self.symptoms());
+        parts.extend(evidence::operations(self.evidence));
+        parts.extend(self.plan());
+        parts.extend(self.timeline(timeline::LINES_MAX).map(|story| story + &self.omitted_hint()));
+        parts.extend(
+            self.deciding_violation()
+                .and_then(|violation| evidence::last_output(self.outcome, violation)),
+        );
+        parts.extend(self.metrics_table());
+        parts.push(self.footer());
+        parts.join("\n")
+    }
+
+    /// Renders the report, followed by the trace if `with_trace` is set.
+    pub fn render_with_trace(&self) -> String {
+        let page = self.render();
+        if !self.with_trace {
+            return page;
+        }
+        format!("{page}\n{}", timeline::render_all(&self.outcome.trace, self.paint))
+    }
+
+    /// Renders how much was checked, and which violations were excused.
+    pub(crate) fn checked_summary(&self) -> String {
+        evidence::checked_summary(self.outcome, self.evidence, self.paint)
+    }
+
+    /// Renders why the run is `vacuous` or `unknown`.
+    pub(crate) fn inconclusive_reasons(&self) -> String {
+        evidence::inconclusive_reasons(self.outcome, self.evidence)
+    }
+
+    /// Renders only the start of the report: the verdict, and the violation that decided it.
+    pub fn opening(&self) -> String {
+        let violation = self.deciding_violation().map(|v| self.violation(v));
+        std::iter::once(self.header()).chain(violation).collect::<Vec<_>>().join("\n")
+    }
+
+    fn header(&self) -> String {
+        let o = self.outcome;
+        let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.change_args);
+        let left = left.trim_end();
+        let verdict = verdict(o, self.paint);
+        let title = &self.scenario.head.title.0;
+        let checked = self.checked_summary();
+        let mut head = format!("{left:<VERDICT_AT$}  {verdict}\n{checked}\n  {title}\n");
+        let scale = self.scenario.head.scale;
+        if scale > 1 {
+            head.push_str(&format!(
+                "  hardware and load are scaled down 1:{scale}, including sizes and rates; \
+                 use --set scale=1 for full size\n"
+            ));
+        }
+        match self.inconclusive_reasons().as_str() {
+            "" => head,
+            reasons => format!("{head}\n{reasons}"),
+        }
+    }
+
+    /// Returns the violation that decides the verdict: the first that is not an expected symptom.
+    pub(crate) fn deciding_violation(&self) -> Option<&Violation> {
+        self.outcome.class?;
+        let expected = |check: &str| {
+            let symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
+            symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(check.to_string()))
+        };
+        self.outcome.violations.iter().find(|v| !expected(&v.check))
+    }
+
+    fn violation(&self, v: &Violation) -> String {
+        let word = v.check.split('(').next().unwrap_or_default();
+        let description = match self.registry.check(word) {
+            Some(check) => format!("  {}: {}\n", self.paint.bold(&v.check), check.about),
+            None => String::new(),
+        };
+        let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
+        let others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
+        let also = match others.as_slice() {
+            [] => String::new(),
+            many => format!("  also violated: {}\n", many.join(", ")),
+        };
+        let diagnosis = self
+            .diagnosis
+            .as_ref()
+            .map_or(String::new(), |d| wrapped(&describe_diagnosis(d), 2, 100));
+        format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
+    }
+
+    /// Returns the violation that a symptom expects, if it occurred.
+    fn symptom_violation(&self, seen: &SymptomResult) -> Option<&Violation> {
+        let mut symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
+        let (_, symptom) = symptoms.find(|(text, _)| *text == seen.symptom)?;
+        let violations = &self.outcome.violations;
+        violations.iter().find(|v| *symptom == Symptom::Violates(v.check.clone()))
+    }
+
+    fn symptoms(&self) -> Option<String> {
+        let seen = &self.outcome.shown;
+        let mut rows = Vec::new();
+        for s in seen {
+            let holds =
+                if s.holds { self.paint.warn("present") } else { self.paint.dim("missing") };
+            rows.push(row([&s.symptom, &s.value, &holds]));
+        }
+        let sentence =
+            |s| self.symptom_violation(s).map_or(String::new(), |v| violation_message(v, 6));
+        let text = with_row_notes(&table(rows, 4, None), seen.iter().map(sentence));
+        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { head("symptoms") }))
+    }
+
+    fn plan(&self) -> Option<String> {
+        let o = self.outcome;
+        let planned: u64 = o.faults.iter().map(|f| f.drawn).sum();
+        if planned == 0 {
+            return None;
+        }
+        let noun = if planned == 1 { "fault" } else { "faults" };
+        let injected = o.fired.iter().enumerate().filter(|(_, f)| !f.hosts.is_empty());
+        let rows: Vec<Vec<String>> = injected.map(|(at, line)| self.fault_row(at, line)).collect();
+        let mut text = format!("  plan   {planned} {noun}, {} fired", rows.len());
+        match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).count() {
+            0 => {}
+            ineffective => text.push_str(&format!(" ({ineffective} with no effect)")),
+        }
+        text.push('\n');
+        if let Some(idle) = idle::unfired(o) {
+            text.push_str(&format!("    {}\n", self.paint.warn(&idle)));
+        }
+        if !rows.is_empty() {
+            text.push_str(&table(rows, 4, None));
+        }
+        Some(text)
+    }
+
+    /// Returns the table row of a fired fault, with a note if it had no effect or was healed early.
+    fn fault_row(&self, index: usize, line: &Fired) -> Vec<String> {
+        let mut cells = fault_cells(line);
+        let idle = self.outcome.idle.iter().find(|idle| idle.fired == Some(index));
+        let no_effect = idle.map(|idle| format!("no effect: {}", idle.text));
+        let active_ms = idle::shortened_duration(self.outcome, line).map(host::unit::millis);
+        let healed_early = active_ms.map(|ms| format!("healed after {ms} ms, when the load ended"));
+        if let Some(note) = no_effect.or(healed_early) {
+            let last = cells.last_mut().expect("a fault's row is not empty");
+            *last = [last.as_str(), &self.paint.warn(&note)].join("   ").trim_start().to_string();
+        }
+        cells
+    }
+
+    /// Renders the timeline with at most `max_lines` events, or returns `None` if there is no
+    /// trace.
+    pub(crate) fn timeline(&self, max_lines: usize) -> Option<String> {
+        let trace = &self.outcome.trace;
+        (!trace.is_empty())
+            .then(|| timeline::render(trace, &self.select_events(max_lines), self.paint))
+    }
+
+    /// Selects the events of the trace that form the timeline.
+    pub(crate) fn select_events(&self, max_lines: usize) -> timeline::Selection {
+        let trace = &self.outcome.trace;
+        match self.deciding_violation() {
+            _ if !self.evidence.operations.is_empty() => {
+                timeline::around_operations(trace, &self.evidence.operations, max_lines)
+            }
+            Some(violation) => timeline::before_violation(trace, violation, max_lines),
+            None if self.scenario.shows.is_some() => timeline::around_election(trace, max_lines),
+            None => timeline::around_fault(trace, max_lines),
+        }
+    }
+
+    /// Renders a hint about the events that the timeline omits.
+    fn omitted_hint(&self) -> String {
+        let shown = self.select_events(timeline::LINES_MAX).lines.len();
+        match self.outcome.trace.len() - shown {
+            omitted if omitted > 0 && !self.with_trace => {
+                let more = host::human::counted(omitted, "more events");
+                let line = format!("... {more}; use --trace short to see them");
+                format!("{:2$}{}\n", "", self.paint.dim(&line), timeline::LEGEND_INDENT)
+            }
+            _ => String::new(),
+        }
+    }
+
+    /// Renders the metrics that the scenario lists, followed by all other nonzero ones.
+    fn metrics_table(&self) -> Option<String> {
+        let o = self.outcome;
+        let listed = listed_metrics(self.scenario);
+        let first = listed.iter().filter_map(|name| o.measure(name));
+        let fix_metric = |name: &str| self.fix.and_then(|c| c.measure(name));
+        let zero = |m: &Measure| m.value == 0 && fix_metric(m.name).is_none_or(|c| c.value == 0);
+        let all = self.metrics == MetricFilter::All;
+        let rest = o.measures.iter().filter(|m| all && !listed.contains(&m.name) && !zero(m));
+        let mut rows = vec![row(const { heads(["metrics", "this run"]) })];
+        if let Some(fix) = self.fix {
+            rows[0].push(fix.scenario.clone());
+        }
+        for m in first.chain(rest) {
+            let mut cells = row([m.name, &show(m)]);
+            if self.fix.is_some() {
+                cells.push(fix_metric(m.name).map_or("-".to_string(), show));
+            }
+            rows.push(cells);
+        }
+        if let Some(fix) = self.fix {
+            rows.push(row([
+                const { head("verdict") },
+                &uncoloured_verdict(self.outcome),
+                &uncoloured_verdict(fix),
+            ]));
+        }
+        (rows.len() > 1).then(|| table(rows, 2, Some(1)))
+    }
+
+    fn footer(&self) -> String {
+        let o = self.outcome;
+        let mut text = String::new();
+        let sometimes: Vec<String> =
+            o.sometimes.iter().map(|(name, count)| format!("{name} {count}")).collect();
+        if !sometimes.is_empty() {
+            text.push_str(&format!("  sometimes  {}\n", sometimes.join(", ")));
+        }
+        let digest = match self.digest {
+            Digest::Shown => &o.digest[..12.min(o.digest.len())],
+            Digest::Masked => "(masked)",
+        };
+        text.push_str(&format!(
+            "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
+             {digest}\n",
+            seconds(o.virtual_ns),
+            grouped(o.events),
+            grouped(o.polls),
+            percent(o.poll_tax_ppm),
+        ));
+        text.push_str(&self.poll_overhead_warning());
+        if o.exit_code() != exit::OK && self.digest == Digest::Shown {
+            text.push_str(&format!("  origin     {}\n", Origin::current(self.scenario)));
+        }
+        let program = self.registry.program();
+        let scenario_arg = quoted(self.scenario_arg);
+        let seed = o.seed;
+        let change_args = &self.change_args;
+        text.push_str(&format!(
+            "  rerun      {program} run {scenario_arg} --seed {seed}{change_args} --trace full\n"
+        ));
+        if o.class.is_some() {
+            text.push_str(&format!(
+                "  shrink     {program} shrink {scenario_arg} --seed {seed}{change_args}\n"
+            ));
+        }
+        text
+    }
+
+    fn poll_overhead_warning(&self) -> String {
+        let overhead = percent(self.outcome.poll_tax_ppm);
+        let line = match self.outcome.poll_tax_ppm {
+            ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.paint.bad(&format!(
+                "polls took {overhead} of virtual time: the measured times are not valid"
+            )),
+            ppm if ppm > POLL_OVERHEAD_WARN_PPM => self.paint.warn(&format!(
+                "polls took {overhead} of virtual time: the measured times are inflated"
+            )),
+            _ => return String::new(),
+        };
+        format!("  warning    {line}\n")
+    }
+}
+
+/// Formats parts per million as a percentage with two decimals.
+pub fn percent(ppm: u64) -> String {
+    format!("{}.{:02}%", ppm / 10_000, ppm / 100 % 100)
+}
+
+/// Renders the time and the message of a violation.
+fn violation_message(v: &Violation, indent: usize) -> String {
+    wrapped(&format!("violated at {}: {}", seconds(v.at_ns), v.text), indent, 100)
+}
+
+/// Describes the result of rerunning the seed without the final fault.
+fn describe_diagnosis(diagnosis: &Diagnosis) -> String {
+    let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
+    let fault = if is_crash { "crash" } else { "power loss" };
+    match &diagnosis.violation {
+        Some(violation) => {
+            let kind = violation.text.split(';').next().unwrap_or_default();
+            format!(
+                "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
+            )
+        }
+        None if diagnosis.verdict == Verdict::Pass => {
+            format!(
+                "The final {fault} of all hosts causes the failure: with `--final-fault none` \
+                 the seed passes."
+            )
+        }
+        None => format!("With `--final-fault none` the verdict is `{}`.", diagnosis.verdict.word()),
+    }
+}
+
+/// Returns a verdict in upper case, such as `NOT SHOWN`.
+pub(crate) fn verdict_label(verdict: Verdict) -> String {
+    verdict.word().replace('_', " ").to_uppercase()
+}
+
+fn uncoloured_verdict(outcome: &Outcome) -> String {
+    verdict_label(outcome.verdict)
+}
+
+fn verdict(outcome: &Outcome, paint: Paint) -> String {
+    let word = verdict_label(outcome.verdict);
+    let class = outcome.class.map(Class::word);
+    let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
+    match outcome.verdict {
+        Verdict::Pass | Verdict::Shown => paint.good(&text),
+        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => paint.warn(&text),
+        Verdict::Fail | Verdict::Flaky => paint.bad(&text),
+    }
+}
+
+/// Returns the table cells of a fired fault: time, kind, hosts, trigger and details.
+pub(crate) fn fault_cells(f: &Fired) -> Vec<String> {
+    let params: Vec<String> =
+        f.params.iter().map(|(k, v)| format!("{k} {}", humanise_units(v))).collect();
+    let mut last = params.join(", ");
+    if f.lasts > 0 {
+        let lasts = format!("for {} ms", host::unit::millis(f.lasts));
+        last = if last.is_empty() { lasts } else { format!("{lasts}, {last}") };
+    }
+    let data_loss = describe_data_loss(f);
+    if !data_loss.is_empty() {
+        last = [last, data_loss].join("   ").trim_start().to_string();
+    }
+    row([&seconds(f.at), &f.kind, &f.hosts.join(","), &f.trigger, &last])
+}
+
+/// Describes the unsynced file data that a power loss discarded. Empty if nothing was unsynced.
+fn describe_data_loss(f: &Fired) -> String {
+    let files: Vec<_> = f.survivors.iter().flat_map(|(_, files)| files).collect();
+    if files.is_empty() {
+        return String::new();
+    }
+    let lost: Vec<String> = files
+        .iter()
+        .filter(|s| s.kept_bytes < s.dirty_bytes && !s.path.is_empty())
+        .map(|s| {
+            let bytes = host::human::counted(s.dirty_bytes - s.kept_bytes, "bytes");
+            format!("{bytes} of {}", s.path)
+        })
+        .collect();
+    match lost.as_slice() {
+        [] => "no file data lost".to_string(),
+        [one] => format!("lost {one}"),
+        [one, rest @ ..] => {
+            format!("lost {one}, and data of {}", host::human::counted(rest.len(), "other files"))
+        }
+    }
+}

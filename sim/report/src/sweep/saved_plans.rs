@@ -1,0 +1,44 @@
+//! The table of saved plans that were replayed before a sweep.
+
+use kernel::outcome::exit;
+use kernel::saved_plans::{Replayed, Status};
+
+use crate::table::{row, table};
+use crate::terminal::Paint;
+
+/// Renders the table, or an empty string if no plan was replayed.
+pub fn render(replayed: &[Replayed], paint: Paint) -> String {
+    let line = |r: &Replayed| {
+        let word = r.status.word().replace('_', " ");
+        let word = match (r.code, r.status) {
+            (exit::OK, Status::Missed | Status::Unreadable) => paint.warn(&word),
+            (exit::OK, _) => paint.good(&word),
+            _ => paint.bad(&word),
+        };
+        let name = r.file.file_name().unwrap_or_default().to_string_lossy();
+        let rerun = if r.code == exit::OK { "" } else { &r.again };
+        let other = match (r.stale.is_empty(), r.renewed) {
+            (true, _) => String::new(),
+            (_, true) => "updated".to_string(),
+            _ => format!("changed since saved: {}", r.stale.join(", ")),
+        };
+        row([&word, &r.check, &name, &other, rerun])
+    };
+    if replayed.is_empty() {
+        return String::new();
+    }
+    let why =
+        |r: &Replayed| r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")));
+    let mut why: String = replayed.iter().filter_map(why).collect();
+    if replayed.iter().any(|r| r.status == Status::Missed) {
+        let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
+        why.push_str(&format!("    missed: {means}\n"));
+    }
+    if replayed.iter().any(|r| r.status == Status::Passes && !r.stale.is_empty()) {
+        why.push_str(
+            "    passes: this build runs the plan differently, so a pass alone does not prove a \
+             fix\n",
+        );
+    }
+    format!("  saved plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
+}

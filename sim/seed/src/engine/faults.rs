@@ -1,0 +1,228 @@
+//! Executes the plan. When a planned fault is due, the engine selects its hosts, injects it and
+//! records it as fired. Later it ends the fault.
+//!
+//! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
+//! them.
+
+use super::{Engine, PlanEntry, Stage};
+use crate::Time;
+use crate::event::KernelEvent;
+use crate::fault::Control;
+use crate::model::files::Survivor;
+use crate::plan::{Fired, Selector, When};
+use crate::world::{EngineEvent, World};
+
+impl Engine {
+    /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is
+    /// due at the same time.
+    pub(super) fn fire(&mut self, at: Time, plan_entry: usize, event_host: Option<usize>) {
+        let Stage::Load { until } = self.stage else { return };
+        let shared = self.shared;
+        let mut world = shared.world();
+        let history = shared.history();
+        self.append_repeat_entries(&world, plan_entry);
+        let (plan, fault) = &self.setup.plan[plan_entry];
+        let mut control = Control::new(&mut world, plan_entry, stream_key(plan), STEP_BEGIN);
+        let (hosts, mut fired) = match plan {
+            PlanEntry::Replayed(fired) => {
+                control.replay = Some(fired.survivors.clone());
+                let all = &control.world.env.hosts;
+                let hosts = fired.hosts.iter().filter_map(|name| all.find(name)).collect();
+                let at = if fired.when.is_some() { at } else { fired.at };
+                (hosts, Fired { survivors: Vec::new(), at, ..fired.clone() })
+            }
+            PlanEntry::Sampled(sampled) => {
+                let hosts = select(&mut control, &history, &sampled.on, event_host);
+                let kind = sampled.kind.clone();
+                let params = sampled.params.clone();
+                let names = hosts.iter().map(|h| control.name(*h)).collect();
+                let trigger = match (&sampled.when, event_host) {
+                    (When::Event { .. }, Some(host)) => {
+                        format!("{} (on {})", sampled.when.show(), control.name(host))
+                    }
+                    _ => sampled.when.show(),
+                };
+                let lasts = sampled.lasts;
+                let origin = sampled.origin;
+                let survivors = Vec::new();
+                let targets = names;
+                let when = None;
+                let fired = Fired {
+                    kind,
+                    params,
+                    hosts: targets,
+                    at,
+                    trigger,
+                    lasts,
+                    survivors,
+                    origin,
+                    when,
+                };
+                (hosts, fired)
+            }
+        };
+        drop(history);
+        if hosts.is_empty() {
+            // No host was selected. The artifact still records the fault, because the engine woke
+            // up for it.
+            self.report.fired.push((plan_entry, fired));
+            return;
+        }
+        if hosts.iter().all(|host| !control.world.env.hosts[*host].is_live()) {
+            self.report.fired_on_down_hosts.insert(plan_entry);
+        }
+        // All faults end with the load phase.
+        control.until = if fired.lasts > 0 { until.min(fired.at + fired.lasts) } else { until };
+        let text = fault.begin(&mut control, &hosts);
+        let survivors = control.survivors;
+        let repeats = control.repeats;
+        fired.survivors = with_host_names(&world, survivors);
+        if fired.lasts > 0 {
+            let at = fired.at + fired.lasts;
+            world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
+        }
+        for (after, number) in repeats {
+            world
+                .env
+                .scheduler
+                .schedule(at + after, EngineEvent::FaultAgain { plan_entry, number });
+        }
+        // The fault's own event precedes the events that it caused.
+        let kind = fired.kind.clone();
+        world.env.outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
+        self.report.fired.push((plan_entry, fired));
+        self.active.push((plan_entry, hosts));
+    }
+
+    /// Appends a plan entry for each firing of a repeating fault, up to the given index. Each entry
+    /// has the same action as the repeating fault, but its own time and hosts.
+    fn append_repeat_entries(&mut self, world: &World, plan_entry: usize) {
+        let entries = &mut self.setup.plan;
+        while entries.len() <= plan_entry {
+            let next = world.env.faults.firings()[entries.len() - self.plan_len];
+            let (PlanEntry::Sampled(sampled), fault) = &entries[next.parent_entry] else {
+                unreachable!("a fault replayed from an artifact fires only once")
+            };
+            let firing =
+                (PlanEntry::Sampled(sampled.at_occurrence(next.nth, next.after)), fault.clone());
+            entries.push(firing);
+        }
+    }
+
+    /// Runs a follow-up action of a planned fault, if the fault is still active.
+    pub(super) fn fire_again(&mut self, at: Time, plan_entry: usize, number: u64) {
+        let Some((_, hosts)) = self.active.iter().find(|(l, _)| *l == plan_entry) else { return };
+        let mut world = self.shared.world();
+        let (plan, fault) = &self.setup.plan[plan_entry];
+        world.env.note("again", stream_key(plan), number);
+        let mut control =
+            Control::new(&mut world, plan_entry, stream_key(plan), STEP_AGAIN + number);
+        if let PlanEntry::Replayed(fired) = plan {
+            control.replay = Some(fired.survivors.clone());
+        }
+        fault.again(&mut control, hosts, number);
+        let survivors = control.survivors;
+        let repeats = control.repeats;
+        let survivors = with_host_names(&world, survivors);
+        for (after, number) in repeats {
+            world
+                .env
+                .scheduler
+                .schedule(at + after, EngineEvent::FaultAgain { plan_entry, number });
+        }
+        if let Some((_, fired)) = self.report.fired.iter_mut().find(|(l, _)| *l == plan_entry) {
+            fired.survivors.extend(survivors);
+        }
+    }
+
+    /// Ends a planned fault, if it is active.
+    pub(super) fn end_fault(&mut self, plan_entry: usize) {
+        let Some(i) = self.active.iter().position(|(l, _)| *l == plan_entry) else { return };
+        let (_, hosts) = self.active.remove(i);
+        let mut world = self.shared.world();
+        let mut control = Control::new(
+            &mut world,
+            plan_entry,
+            stream_key(&self.setup.plan[plan_entry].0),
+            STEP_END,
+        );
+        self.setup.plan[plan_entry].1.end(&mut control, &hosts);
+    }
+}
+
+/// The step numbers that key a fault's random streams. Follow-up actions use `STEP_AGAIN` plus
+/// their own number.
+const STEP_BEGIN: u64 = 0;
+const STEP_END: u64 = 1;
+const STEP_AGAIN: u64 = 2;
+
+/// Replaces the host indices in power-loss outcomes with host names.
+fn with_host_names(
+    world: &World,
+    survivors: Vec<(usize, Vec<Survivor>)>,
+) -> Vec<(String, Vec<Survivor>)> {
+    let name = |(host, list): (usize, _)| (world.env.hosts[host].name().to_string(), list);
+    survivors.into_iter().map(name).collect()
+}
+
+/// Returns the key of a planned fault's random streams. It depends on the fault's position in the
+/// scenario, not on the other sampled faults.
+fn stream_key(plan: &PlanEntry) -> u64 {
+    let (spec, n) = match plan {
+        PlanEntry::Sampled(sampled) => sampled.origin,
+        PlanEntry::Replayed(fired) => fired.origin,
+    };
+    spec << 32 | n
+}
+
+/// Resolves a selector to hosts, using the current state of the cluster.
+fn select(
+    control: &mut Control<'_>,
+    history: &crate::history::History,
+    on: &Selector,
+    event_host: Option<usize>,
+) -> Vec<usize> {
+    let nodes = control.nodes();
+    let live: Vec<usize> = (0..nodes).filter(|h| control.world.env.hosts[*h].is_live()).collect();
+    let has_role = |h: &usize, role: &str| history.roles[*h].is_some_and(|r| r.word == role);
+    let leader = live
+        .iter()
+        .copied()
+        .filter(|h| has_role(h, "leader"))
+        .max_by_key(|h| history.role_since[*h]);
+    let sample = |control: &mut Control<'_>, mut candidates: Vec<usize>, count: usize| {
+        let mut out = Vec::new();
+        while out.len() < count && !candidates.is_empty() {
+            let i = control.recorded_rng.below(candidates.len() as u64) as usize;
+            out.push(candidates.remove(i));
+        }
+        out.sort_unstable();
+        out
+    };
+    match on {
+        Selector::Leader => leader.into_iter().collect(),
+        Selector::Follower => {
+            let followers = live.into_iter().filter(|h| Some(*h) != leader).collect();
+            sample(control, followers, 1)
+        }
+        Selector::One => sample(control, live, 1),
+        Selector::Minority => sample(control, (0..nodes).collect(), (nodes - 1) / 2),
+        Selector::Majority => sample(control, (0..nodes).collect(), nodes / 2 + 1),
+        Selector::Each => live,
+        Selector::There => event_host.into_iter().filter(|h| *h < nodes).collect(),
+        Selector::Named(names) => {
+            let named = |name: &String| control.world.env.hosts.find(name);
+            let mut hosts: Vec<Option<usize>> = names
+                .iter()
+                .map(|name| if name == "leader" { leader } else { named(name) })
+                .collect();
+            for i in (0..names.len()).filter(|i| names[*i] == "follower") {
+                let free = |h: &usize| Some(*h) != leader && !hosts.contains(&Some(*h));
+                hosts[i] = sample(control, live.iter().copied().filter(free).collect(), 1).pop();
+            }
+            // Select no host if any is missing. Otherwise the rest would shift position and end up
+            // on the wrong sides.
+            hosts.into_iter().collect::<Option<_>>().unwrap_or_default()
+        }
+    }
+}

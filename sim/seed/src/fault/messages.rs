@@ -1,0 +1,61 @@
+//! Fault actions on individual messages, and on the rate at which a process reads them. Each action
+//! is recorded under its plan entry, and ending a fault undoes only that entry's actions. The
+//! models are in `world/network/message_faults` and `world/network/reader`.
+
+use host::unit::{Rate, Ratio};
+
+use super::control::Control;
+use crate::world::{MessageFault, MessageFaultKind};
+
+impl Control<'_> {
+    /// Limits the rate at which the host's process reads from its connections. A rate of zero stops
+    /// reads. If several faults overlap, the lowest rate applies.
+    pub fn slow_reader(&mut self, host: usize, rate: Rate) {
+        self.world.network.set_read_rate(&mut self.world.env, host, self.plan_entry, Some(rate));
+    }
+
+    /// Undoes this fault's `slow_reader`.
+    pub fn unslow_reader(&mut self, host: usize) {
+        self.world.network.set_read_rate(&mut self.world.env, host, self.plan_entry, None);
+    }
+
+    /// Ends one of this fault's actions (duplicate, delay, corrupt or drop) on messages from `from`
+    /// to `to`.
+    pub fn spare_frames(&mut self, from: usize, to: usize) {
+        self.world.network.end_message_fault((from, to), self.plan_entry);
+    }
+
+    fn begin_message_fault(&mut self, from: usize, to: usize, kind: MessageFaultKind) {
+        let fault = MessageFault { plan_entry: self.plan_entry, key: self.key, kind };
+        self.world.network.begin_message_fault((from, to), fault);
+    }
+
+    /// Delivers the fraction `share` of the traffic from `from` to `to` a second time, at most
+    /// `within_ns` later. Datagrams are duplicated individually. A stream is duplicated as a new
+    /// connection that replays the start of an old one.
+    pub fn duplicate_frames(&mut self, from: usize, to: usize, share: Ratio, within_ns: u64) {
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::Duplicate { fraction: share, within_ns },
+        );
+    }
+
+    /// Delays the fraction `share` of datagrams, and of whole streams, by up to `by_ns`.
+    pub fn delay_frames(&mut self, from: usize, to: usize, share: Ratio, by_ns: u64) {
+        self.begin_message_fault(from, to, MessageFaultKind::Delay { fraction: share, by_ns });
+    }
+
+    /// Corrupts the fraction `share` of messages in transit. The link layer detects the fraction
+    /// `caught` of those and drops them, and a stream then retransmits them. The rest arrive with
+    /// one byte changed.
+    pub fn damage_frames(&mut self, from: usize, to: usize, share: Ratio, caught: Ratio) {
+        self.begin_message_fault(from, to, MessageFaultKind::Corrupt { fraction: share, caught });
+    }
+
+    /// Drops the fraction `share` of the messages of `class`, even from the middle of a stream.
+    pub fn drop_class(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
+        let class = self.world.network.class_id(class);
+        self.begin_message_fault(from, to, MessageFaultKind::Drop { class, fraction: share });
+    }
+}

@@ -1,0 +1,296 @@
+//! Fault injection for one file, beyond the loss of unsynced data: lying and failed fsyncs, lost
+//! writes, corrupt bytes, unreadable sectors, and sectors torn by a power loss.
+//!
+//! A lying fsync leaves the undo log unchanged and records the position up to which it
+//! acknowledged. A failed fsync drops its part of the log, like kernels that mark the pages clean,
+//! and records the device's real contents as latent damage. Tearing works per sector of the file:
+//! each sector of a surviving unsynced change is written, keeps its old contents, or holds garbage.
+//! Bytes that were already durable are never torn, even if an append shares their sector.
+//!
+//! Source: FoundationDB's AsyncFileNonDurable (pages and sectors after a reboot); Rebello et al.,
+//! USENIX ATC 2020 (what file systems do after a failed fsync).
+
+use bytes::Bytes;
+use host::Chunks;
+
+use super::damage::{CorruptRange, RevealedDamage, Sector, Tear};
+use super::{Inode, Time, Undo, clip};
+use crate::model::extents::ExtentList;
+use crate::model::latent::{Cause, DamageKind, DamageVisibility, DeviceContents, LatentRange};
+
+impl Inode {
+    /// Whether the file has any damage, latent or visible.
+    pub(super) fn has_damage(&self) -> bool {
+        !(self.latent_damage.is_empty()
+            && self.unreadable.is_empty()
+            && self.corrupt_ranges.is_empty())
+    }
+
+    /// Whether this range contains fault damage that has not been overwritten.
+    pub fn overlaps_corruption(&self, from: u64, to: u64) -> bool {
+        self.corrupt_ranges.iter().any(|h| h.repaired_at.is_none() && h.from < to && from < h.to)
+    }
+
+    /// Whether any read could hit an unreadable or corrupt range, now or after a power loss.
+    pub fn has_bad_ranges(&self) -> bool {
+        !(self.unreadable.is_empty() && self.corrupt_ranges.is_empty())
+    }
+
+    /// Marks ranges as corrupt again if the writes that repaired them are not durable.
+    pub(super) fn undo_unsynced_repairs(&mut self) {
+        let durable = self.first_seq;
+        self.corrupt_ranges.retain(|range| !range.is_repaired_by(durable));
+        for range in &mut self.corrupt_ranges {
+            range.repaired_at = None;
+        }
+    }
+
+    /// Clears the damage in a range that was overwritten or truncated.
+    pub(super) fn repair(&mut self, from: u64, to: u64) {
+        self.latent_damage.repair(from, to);
+        let split_around = |(a, b, plan_entry): (u64, u64, usize)| {
+            [(a, b.min(from), plan_entry), (a.max(to), b, plan_entry)]
+        };
+        let bad = std::mem::take(&mut self.unreadable);
+        self.unreadable =
+            bad.into_iter().flat_map(split_around).filter(|(a, b, _)| a < b).collect();
+        let mark = self.mark();
+        let corrupt = std::mem::take(&mut self.corrupt_ranges);
+        self.corrupt_ranges =
+            corrupt.into_iter().flat_map(|h| h.split_repaired(from, to, mark)).collect();
+    }
+
+    /// The log position up to which lying fsyncs have acknowledged.
+    pub(super) fn acked_mark(&self) -> u64 {
+        self.lying_fsyncs.iter().map(|(_, mark)| *mark).max().unwrap_or(0)
+    }
+
+    /// Records a lying fsync up to `mark`. Its data becomes durable at `at`, unless a power loss
+    /// comes first.
+    pub fn add_lying_fsync(&mut self, mark: u64, at: Time) {
+        if mark > self.first_seq {
+            self.lying_fsyncs.push((at, mark));
+        }
+    }
+
+    /// Makes the data of lying fsyncs durable if their time has come.
+    pub fn complete_lying_fsyncs(&mut self, now: Time) {
+        let due =
+            self.lying_fsyncs.iter().filter(|(at, _)| *at <= now).map(|(_, mark)| *mark).max();
+        if let Some(mark) = due {
+            self.sync(mark);
+        }
+    }
+
+    /// The number of unsynced bytes that lying fsyncs have acknowledged as durable.
+    pub fn falsely_acked_bytes(&self) -> u64 {
+        let acked = self.acked_mark().saturating_sub(self.first_seq) as usize;
+        self.log.iter().take(acked).map(Undo::dirty_bytes).sum()
+    }
+
+    /// Fails an fsync up to `mark`. Its changes count as clean from now on, but the device keeps
+    /// its previous contents.
+    pub fn sync_failed(&mut self, mark: u64, cause: Cause) -> RevealedDamage {
+        let count = mark.saturating_sub(self.first_seq).min(self.log.len() as u64) as usize;
+        self.undo_unsynced_repairs();
+        let failed: Vec<Undo> = self.log.drain(..count).collect();
+        for undo in &failed {
+            self.first_seq += 1;
+            self.uncount(undo);
+        }
+        // The oldest contents must win, so the oldest change is applied last.
+        for undo in failed.iter().rev() {
+            if let Some((at, len, old)) = undo.replaced() {
+                self.add_latent_damage(
+                    at,
+                    len.min(self.len.saturating_sub(at)),
+                    DeviceContents::Bytes(old),
+                    cause,
+                );
+            }
+        }
+        // Changes made after the mark can still be fsynced, so their ranges are not damaged.
+        let later_changes: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
+        for (at, len, _) in later_changes {
+            self.latent_damage.repair(at, at + len);
+        }
+        self.reveal_damage(DamageVisibility::Now)
+    }
+
+    /// Reads past the page cache: where an fsync failed, the device still has the old contents.
+    /// Other latent damage stays hidden, as if it occurred only when it becomes visible.
+    pub fn read_direct(&mut self, at: u64, len: u64) -> Chunks {
+        let cached = self.read(at, len);
+        let unwritten = self.latent_damage.unwritten(at, at + cached.len());
+        if unwritten.is_empty() {
+            return cached;
+        }
+        let cached = cached.to_bytes();
+        let mut stored = cached.to_vec();
+        for latent in unwritten {
+            let DeviceContents::Bytes(old) = latent.contents else { continue };
+            stored[(latent.at - at) as usize..][..latent.len as usize].fill(0);
+            for (offset, part) in old {
+                stored[(offset - at) as usize..][..part.len()].copy_from_slice(&part);
+            }
+        }
+        // Bytes that the failed write would not have changed are durable, and the reader now knows it.
+        let equal = stored.iter().zip(&cached).take_while(|(a, b)| a == b).count();
+        self.latent_damage.forget_unwritten(at, at + equal as u64);
+        stored.into()
+    }
+
+    /// Drops the last `count` changes on their way to the device (lost writes).
+    pub fn lose_last(&mut self, count: usize, cause: Cause) {
+        let from = self.log.len() - count.min(self.log.len());
+        let lost: Vec<_> = self.log.range(from..).filter_map(Undo::replaced).collect();
+        for (at, len, old) in lost {
+            self.add_latent_damage(at, len, DeviceContents::Bytes(old), cause);
+        }
+    }
+
+    /// The offset and length of the last change, if it is an unsynced write.
+    pub fn last_write(&self) -> Option<(u64, u64)> {
+        self.log.back().and_then(Undo::replaced).map(|(at, len, _)| (at, len))
+    }
+
+    /// Records latent damage for a range.
+    pub fn add_latent_damage(&mut self, at: u64, len: u64, contents: DeviceContents, cause: Cause) {
+        self.latent_damage.put(LatentRange { at, len, contents, cause });
+    }
+
+    /// The length of the prefix in which corruption is detectable by checksums. This is all durable
+    /// data or, with `spare_end`, only data that was followed by several later fsyncs.
+    pub fn corruptible_len(&self, spare_end: bool) -> u64 {
+        let sealed = if spare_end { self.synced_lens[0] } else { u64::MAX };
+        sealed.min(self.durable_len()).min(self.len)
+    }
+
+    /// The plan entry that made part of this range unreadable, if any.
+    pub fn unreadable(&self, from: u64, to: u64) -> Option<usize> {
+        self.unreadable.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
+    }
+
+    /// Applies the latent damage that becomes visible by `when`, as the cached pages are dropped.
+    pub fn reveal_damage(&mut self, when: DamageVisibility) -> RevealedDamage {
+        let mut out = RevealedDamage::default();
+        if self.latent_damage.is_empty() {
+            return out;
+        }
+        for LatentRange { at, len, contents, cause } in self.latent_damage.take_visible(when) {
+            let end = (at + len).min(self.len);
+            if at >= end {
+                continue;
+            }
+            match contents {
+                DeviceContents::Unreadable => self.unreadable.push((at, end, cause.line)),
+                DeviceContents::Bytes(bytes) => {
+                    self.data.remove_range(at, end);
+                    self.data.put_all(clip(&bytes, at, end));
+                }
+            }
+            out.damaged |= cause.counts == DamageKind::Damaged;
+            out.lost_silently |= cause.counts == DamageKind::Forgot;
+            if cause.counts != DamageKind::Told {
+                out.plan_entries.push(cause.line);
+                self.corrupt_ranges.push(CorruptRange { from: at, to: end, repaired_at: None });
+            }
+        }
+        out
+    }
+
+    /// Tears sectors of the unsynced changes that survived a power loss.
+    pub(super) fn tear(&mut self, tear: Option<&mut Tear<'_>>) {
+        let Some(tear) = tear else { return };
+        let changes: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
+        let mut numbers: Vec<u64> = changes
+            .iter()
+            .flat_map(|(at, len, _)| at / tear.sector..=(at + len - 1) / tear.sector)
+            .collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        for number in numbers {
+            let fate = (tear.fate)(number);
+            let from = number * tear.sector;
+            let to = (number + 1) * tear.sector;
+            let to = to.min(self.len);
+            for (at, len, old) in changes.iter().rev() {
+                let a = from.max(*at);
+                let b = to.min(at + len);
+                match fate {
+                    Sector::There => {}
+                    _ if a >= b => {}
+                    Sector::Missing => {
+                        self.data.remove_range(a, b);
+                        self.data.put_all(clip(old, a, b));
+                    }
+                    Sector::Garbage(seed) => {
+                        self.data.remove_range(a, b);
+                        self.data.put(a, garbage(seed, b - a));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the contents of the range with some bits flipped.
+    pub fn flipped(&self, at: u64, len: u64, seed: u64) -> ExtentList {
+        let mut bytes = self.read(at, len).to_bytes().to_vec();
+        for (byte, noise) in bytes.iter_mut().zip(garbage(seed, len)) {
+            // Corrupts about every fourth byte. The first byte is always flipped, below.
+            *byte ^= if noise % 4 == 0 { noise | 1 } else { 0 };
+        }
+        if let Some(first) = bytes.first_mut() {
+            *first ^= 0x40;
+        }
+        vec![(at, bytes.into())]
+    }
+
+    /// Converts the first `len` bytes of a rope to extents that start at `at`.
+    pub fn rope_to_extents(at: u64, rope: &Chunks, len: u64) -> ExtentList {
+        let mut out = ExtentList::new();
+        let mut offset = at;
+        for part in rope.parts() {
+            out.push((offset, part.clone()));
+            offset += part.len() as u64;
+        }
+        clip(&out, at, at + len)
+    }
+}
+
+impl Undo {
+    /// Shortens the record of a write to its first `len` bytes.
+    pub(super) fn truncated(self, len: u64) -> Undo {
+        match self {
+            Undo::Append { at, .. } => Undo::Append { at, len },
+            Undo::Overwrite(mut o) => {
+                (o.old, o.len) = (clip(&o.old, o.at, o.at + len), len);
+                Undo::Overwrite(o)
+            }
+            Undo::Resize(resize) => Undo::Resize(resize),
+        }
+    }
+
+    /// The offset, length and previous contents of a write, or `None` for a change of length.
+    fn replaced(&self) -> Option<(u64, u64, ExtentList)> {
+        match self {
+            Undo::Append { at, len } => Some((*at, *len, ExtentList::new())),
+            Undo::Overwrite(o) => Some((o.at, o.len, o.old.clone())),
+            Undo::Resize(_) => None,
+        }
+    }
+}
+
+/// Generates `len` pseudo-random bytes from `seed` (splitmix64).
+fn garbage(seed: u64, len: u64) -> Bytes {
+    let mut state = seed;
+    let word = move || {
+        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = state;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        z ^ (z >> 31)
+    };
+    let words = std::iter::repeat_with(word);
+    words.flat_map(u64::to_le_bytes).take(len as usize).collect()
+}

@@ -1,0 +1,106 @@
+//! The `[swarm]` and `[tolerates]` tables, which constrain a scenario's faults as a whole.
+//! `[swarm]` disables random kinds of faults in each seed and names the timeouts for
+//! `lasts = "around"`. `[tolerates]` limits how many hosts may be corrupted permanently, so that a
+//! check never reports an unavoidable data loss. Limits on a single fault are in its `[[fault]]`
+//! entry.
+
+use std::borrow::Cow;
+
+use host::settings::Text;
+use host::unit::{Ratio, parse_span};
+
+use crate::doc::{Doc, Reader};
+use crate::model::tolerance::Tolerance;
+use crate::plan::Swarm;
+use crate::registry::near;
+
+host::settings! {
+    /// The keys of `[swarm]` other than `around`.
+    pub struct SwarmHead {
+        /// The probability that a seed disables a kind of fault. Each kind is decided
+        /// independently.
+        kinds_off: Ratio = "0%";
+    }
+
+    /// Limits on how many hosts may be corrupted permanently, so that a check never reports an
+    /// unavoidable data loss.
+    pub struct ToleranceHead {
+        /// How many hosts may have durable data corrupted in a way that checksums detect: a number,
+        /// or `minority`.
+        damages: Text = "minority";
+        /// How many hosts may lose durable data undetectably.
+        forgets: u64 = "0", "0..64";
+    }
+}
+
+/// The former name of `[tolerates]`, which is still accepted.
+const LEGACY_TABLE: &str = "atlas";
+
+/// Translates a key under the legacy table `atlas` to its name under `tolerates`. Other keys are
+/// returned unchanged.
+pub fn canonical_key(key: &str) -> String {
+    let rest = key.strip_prefix(LEGACY_TABLE).filter(|rest| rest.starts_with('.'));
+    rest.map_or_else(|| key.to_string(), |rest| format!("tolerates{rest}"))
+}
+
+/// Returns the document with legacy keys renamed to their current names.
+pub(super) fn with_canonical_keys(doc: &Doc) -> Cow<'_, Doc> {
+    if !doc.has_table(LEGACY_TABLE) {
+        return Cow::Borrowed(doc);
+    }
+    let mut new = doc.clone();
+    new.forget(LEGACY_TABLE);
+    for key in doc.keys().filter(|key| canonical_key(key) != **key) {
+        new.derive(
+            &canonical_key(key),
+            doc.get(key).expect("the key comes from this document").clone(),
+        );
+    }
+    Cow::Owned(new)
+}
+
+impl ToleranceHead {
+    pub(super) fn tolerance(&self, nodes: u64) -> Result<Tolerance, String> {
+        let nodes = nodes as usize;
+        let damages = match self.damages.0.as_str() {
+            "minority" => Tolerance::minority(nodes),
+            text => text.parse().ok().filter(|n| *n <= nodes).ok_or_else(|| {
+                format!(
+                    "`{text}` is not valid; expected `minority` or a number of hosts from 0 to \
+                     {nodes}"
+                )
+            })?,
+        };
+        if self.forgets > nodes as u64 {
+            return Err(format!(
+                "`forgets = {}` exceeds the number of hosts ({nodes})",
+                self.forgets
+            ));
+        }
+        Ok(Tolerance::new(damages, self.forgets as usize))
+    }
+}
+
+/// Reads `[swarm]`. Each key in `around` names a setting whose value is a timeout. A range
+/// contributes both of its bounds.
+pub(super) fn read_swarm(r: &mut Reader<'_>) -> Swarm {
+    let head: SwarmHead = r.settings("swarm", "");
+    let mut around = Vec::new();
+    for key in r.many("swarm", "around") {
+        let Some(value) = r.effective.iter().find(|e| e.key == key).map(|e| e.value.clone()) else {
+            let hint = near(&key, r.effective.iter().map(|e| e.key.as_str()));
+            let text =
+                format!("`{key}` is not a top-level, profile, cluster or workload key{hint}");
+            r.problem("swarm.around", text);
+            continue;
+        };
+        match parse_span(&value) {
+            Ok(span) => around.extend([host::unit::nanos(span.min), host::unit::nanos(span.max)]),
+            Err(why) => r.problem("swarm.around", format!("`{key}`: {why}")),
+        }
+    }
+    around.retain(|timeout| *timeout > 0);
+    around.sort_unstable();
+    around.dedup();
+    Swarm { kinds_off: head.kinds_off, around }
+}

@@ -1,0 +1,93 @@
+//! Planned faults that fire at each occurrence of an event.
+//!
+//! Such a fault stays armed for the whole load phase. Each occurrence creates a new plan entry (a
+//! firing) with a separate delay, choice of hosts and end time. Firings therefore overlap like any
+//! two faults. An occurrence fires even while an earlier firing is active, and even if the fault
+//! itself caused the occurrence.
+//!
+//! A fault that immediately emits its own trigger event would fire endlessly at one instant. Such a
+//! run ends as a livelock.
+//!
+//! Not supported: parameters and durations that differ between firings. A seed samples them once
+//! per fault.
+
+use crate::Time;
+use crate::draw::Draws;
+
+/// This many firings at one instant are treated as a livelock.
+const MAX_FIRINGS_PER_INSTANT: usize = 1_000;
+
+/// The settings of a fault that fires at each occurrence of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recurrence {
+    /// The maximum number of firings.
+    pub times: u64,
+    /// The minimum and maximum delay after the event.
+    pub after: (Time, Time),
+}
+
+/// One firing of a repeating fault.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Firing {
+    /// The plan entry of the repeating fault.
+    pub parent_entry: usize,
+    /// Which occurrence of the event caused this firing (1 = first).
+    pub nth: u64,
+    /// The delay after the event.
+    pub after: Time,
+    at: Time,
+}
+
+/// The repeating faults, each with the key of its random streams, and their firings.
+#[derive(Debug, Default)]
+pub(super) struct RepeatingFaults {
+    faults: Vec<(usize, u64, Recurrence)>,
+    /// All firings in order. Each has its own plan entry index, after the plan's entries.
+    firings: Vec<Firing>,
+}
+
+impl RepeatingFaults {
+    /// Registers a repeating fault.
+    pub fn add(&mut self, plan_entry: usize, key: u64, recurrence: Recurrence) {
+        self.faults.push((plan_entry, key, recurrence));
+    }
+
+    pub fn firings(&self) -> &[Firing] {
+        &self.firings
+    }
+
+    /// Whether the fault fires at each occurrence of its event.
+    pub fn repeats(&self, plan_entry: usize) -> bool {
+        self.faults.iter().any(|(parent_entry, ..)| *parent_entry == plan_entry)
+    }
+
+    /// Adds a firing for an occurrence at `at` and returns its delay. Returns `None` if the fault
+    /// has reached its maximum number of firings. The error describes a livelock.
+    pub fn fire(
+        &mut self,
+        streams: &Draws,
+        plan_entry: usize,
+        at: Time,
+    ) -> Result<Option<Time>, &'static str> {
+        let Some(&(parent_entry, key, recurrence)) =
+            self.faults.iter().find(|(parent_entry, ..)| *parent_entry == plan_entry)
+        else {
+            return Ok(None);
+        };
+        let firings = &mut self.firings;
+        let nth =
+            1 + firings.iter().rev().find(|s| s.parent_entry == parent_entry).map_or(0, |s| s.nth);
+        if nth > recurrence.times {
+            return Ok(None);
+        }
+        if firings.len() >= MAX_FIRINGS_PER_INSTANT
+            && firings[firings.len() - MAX_FIRINGS_PER_INSTANT].at == at
+        {
+            return Err("a fault triggers itself and fires in an endless loop");
+        }
+        let after =
+            streams.stream("strike", key, nth).between(recurrence.after.0, recurrence.after.1);
+        firings.push(Firing { parent_entry, nth, after, at });
+        Ok(Some(after))
+    }
+}

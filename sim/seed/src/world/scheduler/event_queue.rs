@@ -1,0 +1,112 @@
+//! The queue of scheduled events, ordered by time. Within an instant, planned faults fire last, and
+//! other ties are broken by insertion order. The heap holds only keys, because events are large.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+
+use crate::Time;
+use crate::world::scheduled_event::ScheduledEvent;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Key {
+    at: Time,
+    /// The insertion sequence number. The top bit is set for the start of a planned fault.
+    order: u64,
+    slot: usize,
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Key) -> Ordering {
+        let packed = |key: &Key| u128::from(key.at) << 64 | u128::from(key.order);
+        packed(self).cmp(&packed(other))
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct EventQueue {
+    keys: BinaryHeap<Reverse<Key>>,
+    slots: Vec<Option<ScheduledEvent>>,
+    free: Vec<usize>,
+    scheduled: u64,
+    /// The number of events that are not bookkeeping.
+    foreground: usize,
+}
+
+impl EventQueue {
+    pub fn push(&mut self, at: Time, event: ScheduledEvent) {
+        self.scheduled += 1;
+        self.foreground += usize::from(!event.is_bookkeeping());
+        let order = u64::from(event.is_fire()) << 63 | self.scheduled;
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(event);
+        self.keys.push(Reverse(Key { at, order, slot }));
+    }
+
+    pub fn next(&self) -> Option<Time> {
+        self.keys.peek().map(|key| key.0.at)
+    }
+
+    pub fn pop(&mut self) -> Option<(Time, ScheduledEvent)> {
+        let Reverse(Key { at, slot, .. }) = self.keys.pop()?;
+        let event = self.slots[slot].take()?;
+        self.free.push(slot);
+        self.foreground -= usize::from(!event.is_bookkeeping());
+        Some((at, event))
+    }
+
+    /// Drops the events that match, which must all be bookkeeping.
+    pub fn drop_bookkeeping(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
+        self.keys.retain(|Reverse(key)| {
+            let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
+            self.free.extend(removed.then_some(key.slot));
+            !removed
+        });
+    }
+
+    pub fn has_only_bookkeeping(&self) -> bool {
+        self.foreground == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::world::scheduled_event::EngineEvent;
+
+    proptest! {
+        #[test]
+        fn events_pop_by_time_then_faults_last_then_insertion_order(
+            events in prop::collection::vec((0u64..6, any::<bool>()), 0..40),
+            dropped in any::<bool>(),
+        ) {
+            let mut queue = EventQueue::default();
+            let mut expected = Vec::new();
+            for (index, (at, fires)) in events.into_iter().enumerate() {
+                let fire = EngineEvent::Fire { plan_entry: index, trigger_host: None };
+                queue.push(at, if fires { fire.into() } else { ScheduledEvent::Cores(index) });
+                expected.extend((!(fires && dropped)).then_some((at, fires, index)));
+            }
+            queue.drop_bookkeeping(|event| dropped && event.is_fault_event());
+            expected.sort();
+            let describe = |(at, event)| match event {
+                ScheduledEvent::Engine(EngineEvent::Fire { plan_entry: index, .. }) => (at, true, index),
+                ScheduledEvent::Cores(index) => (at, false, index),
+                other => panic!("{other:?}"),
+            };
+            let popped: Vec<_> = std::iter::from_fn(|| queue.pop()).map(describe).collect();
+            prop_assert_eq!(popped, expected);
+            prop_assert_eq!((queue.foreground, queue.free.len()), (0, queue.slots.len()));
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Disruptions: faults that must not cause an election.
+//!
+//! Needless elections come from rare events, but a month is too long to simulate or to probe. So
+//! each disruption is listed with its frequency, and is injected in every seed. Its elections per
+//! month are that frequency times the fraction of seeds in which it caused an election. This
+//! overestimates: timeouts are sampled once per term, so a term that survived a disruption is
+//! likely to survive it again, while each seed has a new term.
+//!
+//! Three disruptions are assumed by default, each once a day. `--survive` replaces one by giving a
+//! longer one of the same kind.
+
+use std::fmt;
+use std::time::Duration;
+
+use host::unit::show;
+use kernel::profile::Hardware;
+
+use crate::machine::load::parse_time_within;
+use crate::machine::shape::P100;
+use crate::machine::{fsync_latency, round_trip};
+
+/// The length of a month in all estimates.
+pub const DAYS_PER_MONTH: f64 = 30.0;
+/// How many times each period occurs in a month.
+const PERIODS: [(&str, f64); 5] = [
+    ("hour", 24.0 * DAYS_PER_MONTH),
+    ("day", DAYS_PER_MONTH),
+    ("week", DAYS_PER_MONTH / 7.0),
+    ("month", 1.0),
+    ("year", 1.0 / 12.0),
+];
+const LASTS_MAX_MS: u64 = 60_000;
+/// The fault keys that the search sets itself, and that the user may not set.
+const RESERVED_KEYS: [&str; 5] = ["kind", "when", "lasts", "chance", "times"];
+
+/// A temporary fault that must not cause an election, and how often it occurs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Disruption {
+    /// The name of the fault.
+    pub(crate) kind: String,
+    /// The duration of the fault.
+    pub(crate) lasts: Duration,
+    /// The fault's parameters, including `on`.
+    pub(crate) keys: Vec<(String, String)>,
+    /// The number of occurrences per month.
+    pub(crate) per_month: f64,
+    /// The reason for including this disruption, which the output shows.
+    pub(crate) why: &'static str,
+}
+
+impl Disruption {
+    fn daily(kind: &str, lasts: Duration, why: &'static str) -> Disruption {
+        Disruption {
+            kind: kind.to_string(),
+            lasts,
+            keys: Vec::new(),
+            per_month: DAYS_PER_MONTH,
+            why,
+        }
+    }
+
+    /// Parses `FAULT TIME`, optionally followed by `N/month` and `KEY=VALUE` in any order.
+    pub fn parse(text: &str) -> Result<Disruption, String> {
+        let mut words = text.split_whitespace();
+        let (Some(kind), Some(lasts)) = (words.next(), words.next()) else {
+            return Err("expected a fault and its duration, in quotes: 'disk_stall 1s'".to_string());
+        };
+        let is_name = |word: &str| {
+            !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c == '_')
+        };
+        if !is_name(kind) {
+            return Err(format!("`{kind}` is not a fault name; run `list` to see the faults"));
+        }
+        let mut disruption =
+            Disruption::daily(kind, parse_time_within(lasts, 1, LASTS_MAX_MS)?, "--survive");
+        for word in words {
+            match word.split_once('=') {
+                Some((key, value)) if is_name(key) && !RESERVED_KEYS.contains(&key) => {
+                    disruption.keys.push((key.to_string(), value.to_string()));
+                }
+                _ => {
+                    let error = format!(
+                        "`{word}` is neither a parameter of the fault (KEY=VALUE) nor a \
+                         frequency such as 2/day or 4/month"
+                    );
+                    disruption.per_month = parse_frequency(word).ok_or(error)?;
+                }
+            }
+        }
+        Ok(disruption)
+    }
+
+    /// Whether surviving `self` implies surviving `other`.
+    pub(crate) fn covers(&self, other: &Disruption) -> bool {
+        self.kind == other.kind && self.keys == other.keys && self.lasts >= other.lasts
+    }
+
+    /// Returns the default disruptions for the given hardware.
+    pub(crate) fn defaults(machine: &Hardware) -> Vec<Disruption> {
+        let max_timer_delay = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100)));
+        let all = [
+            ("disk_stall", 2 * fsync_latency(machine, P100), "twice the slowest fsync"),
+            (
+                "link_holds",
+                machine.link_retransmit + round_trip(machine, P100),
+                "one TCP retransmission",
+            ),
+            ("pause", 2 * max_timer_delay, "twice the largest timer delay"),
+        ];
+        let rounded = all.map(|(kind, lasts, why)| {
+            Disruption::daily(
+                kind,
+                Duration::from_millis((lasts.as_millis() as u64).min(LASTS_MAX_MS)),
+                why,
+            )
+        });
+        rounded.into_iter().filter(|disruption| !disruption.lasts.is_zero()).collect()
+    }
+}
+
+fn parse_frequency(word: &str) -> Option<f64> {
+    let (count, period) = word.split_once('/')?;
+    let count = count.parse::<f64>().ok().filter(|count| *count > 0.0 && *count <= 1e6)?;
+    Some(count * PERIODS.iter().find(|(name, _)| *name == period)?.1)
+}
+
+impl fmt::Display for Disruption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, show(self.lasts))?;
+        self.keys.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn disruption_has_a_fault_a_duration_and_a_frequency() {
+        let slow = Disruption::parse("link_slow 2s 2/day bandwidth=1MB/s").unwrap();
+        assert_eq!(
+            (slow.to_string().as_str(), slow.per_month),
+            ("link_slow 2s bandwidth=1MB/s", 60.0)
+        );
+        for invalid in
+            ["pause", "pause 1", "pause 2min", "pause 1s often", "pause 1s chance=0%", "../x 1s"]
+        {
+            assert!(Disruption::parse(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn display_round_trips_through_parse(text in "[a-c_]{1,3} [0-9]{1,3}m?s( [a-c=/1é]{1,5}){0,2}") {
+            if let Ok(disruption) = Disruption::parse(&text) {
+                prop_assert_eq!(Disruption::parse(&disruption.to_string()), Ok(disruption));
+            }
+        }
+    }
+}
