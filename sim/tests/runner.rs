@@ -331,12 +331,12 @@ fn merged_shards_equal_the_full_sweep() {
             None => rest,
         };
         let text = format!("{head}\n\n{rest}");
-        text.lines()
-            .filter(|l| !l.contains(" in ") || l.contains("seeds "))
-            .skip(1)
-            .fold(String::new(), |report, l| {
+        text.lines().filter(|l| !l.contains(" in ") || l.contains("seeds ")).skip(1).fold(
+            String::new(),
+            |report, l| {
                 if l.starts_with("  results") { report } else { report + l + "\n" }
-            })
+            },
+        )
     };
     let full_sweep = swarm(&scratch("runner-whole-told"), &[]).output().unwrap();
     assert_eq!(body(&output.stdout), body(&full_sweep.stdout), "the summaries should be equal");

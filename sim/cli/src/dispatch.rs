@@ -43,7 +43,7 @@ enum Command {
     Explain(explain::Args),
     /// Print a scenario's effective settings and where each comes from.
     Show(show::Show),
-    /// Run a scenario with one seed and print its timeline.
+    /// Run a scenario with one seed and print its timeline; --why finds the cause of a failure.
     Run(run::Run),
     /// Check determinism: run a seed three times, once in a perturbed process.
     Verify(verify::Verify),
@@ -89,7 +89,16 @@ enum Command {
 pub fn main(session: &Session) -> Result<i32, Error> {
     let program = session.registry.program();
     let command = Arguments::command();
-    let help = help::help(program, &command);
+    // clap's `help` command takes only the names of commands.
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    if let [first, second] = &arguments[..]
+        && ["help", "--help", "-h"].iter().any(|name| first == name)
+        && second == "--all"
+    {
+        terminal::out(&help::help(program, &command, true));
+        return Ok(exit::OK);
+    }
+    let help = help::help(program, &command, false);
     let matches = command.bin_name(program).override_help(help).try_get_matches();
     match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(Arguments { command: Some(command) }) => dispatch(session, command),
@@ -160,14 +169,15 @@ mod tests {
         let command = Arguments::command();
         let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
         let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
-        let listed = help::GROUPS.iter().flat_map(|(_, names)| *names).copied();
+        let listed =
+            help::GROUPS.iter().chain(&help::MORE_GROUPS).flat_map(|(_, names)| *names).copied();
         assert_eq!(listed.collect::<BTreeSet<_>>(), visible);
         command.debug_assert();
     }
 
     #[test]
     fn help_uses_the_invoked_program_name() {
-        let help = |program| help::help(program, &Arguments::command());
+        let help = |program| help::help(program, &Arguments::command(), false);
         assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
         let other = help("cargo run -p mine --");
         assert!(other.contains("Usage: cargo run -p mine -- [COMMAND]"), "{other}");

@@ -1,24 +1,31 @@
-//! The top-level help, which lists the commands grouped by purpose. A test checks that the list is
-//! complete.
+//! The top-level help. The first screen lists the everyday commands, grouped by task, and
+//! `help --all` adds the rest. A test checks that every command is listed.
 //!
 //! The help of each command is in the doc comments of its arguments.
 
 use clap::Command;
 
-/// The commands, grouped by purpose. Their descriptions come from clap.
-pub const GROUPS: [(&str, &[&str]); 7] = [
-    ("First", &["tour", "incidents"]),
-    ("Any program", &["storm", "check-program"]),
-    ("One seed", &["list", "explain", "show", "run", "verify", "diff", "state", "cause", "shrink"]),
-    ("Many seeds", &["sweep", "merge", "plants", "judge"]),
-    ("Your machines", &["probe", "tune", "compare"]),
-    ("Studies", &["study", "reproduce"]),
-    ("Upkeep", &["update-results", "calibrate", "completions", "man"]),
+/// A heading, and the names of the commands under it. Their descriptions come from clap.
+type Group = (&'static str, &'static [&'static str]);
+
+/// The commands on the first screen.
+pub const GROUPS: [Group; 5] = [
+    ("Get started", &["tour", "list", "explain", "incidents"]),
+    ("Test your own program", &["storm", "judge"]),
+    ("Reproduce a bug by its seed", &["run", "shrink", "state", "verify"]),
+    ("Sweep in CI", &["sweep", "merge"]),
+    ("Choose timeouts", &["probe", "tune", "study"]),
+];
+
+/// The commands that only `help --all` lists.
+pub const MORE_GROUPS: [Group; 3] = [
+    ("Inspect and validate", &["show", "diff", "cause", "check-program", "compare"]),
+    ("Shell integration", &["completions", "man"]),
+    ("Maintain this project", &["plants", "reproduce", "update-results", "calibrate"]),
 ];
 
 /// The program's one-line description.
-pub const ABOUT: &str =
-    "A deterministic cluster simulator: runs real node code in virtual time, with injected faults.";
+pub const ABOUT: &str = "Deterministic simulation testing for clusters: Rust nodes on madsim, and unmodified Linux programs.";
 
 /// The description of the exit codes.
 pub const CODES: &str = "\
@@ -31,7 +38,7 @@ time limit exceeded or worker died, 64 usage error, 65 invalid input file, 74 I/
 /// Examples that use this repository's scenarios.
 const EXAMPLES: &str = "\
 Examples:
-  cargo wavetank tour
+  cargo wavetank storm -- redis-server --appendonly yes --appendfsync everysec
   cargo wavetank run snapshot_starves_heartbeat --seed 7
   cargo wavetank sweep swarm --seeds 0..200
 
@@ -39,16 +46,24 @@ Examples:
 
 /// Returns the top-level help for a binary that is invoked as `program`. The examples are shown
 /// only for `cargo wavetank`, because other binaries may have different scenarios.
-pub fn help(program: &str, command: &Command) -> String {
+/// With `all`, it also lists the less common commands and the exit codes.
+pub fn help(program: &str, command: &Command, all: bool) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
-    for (group, names) in GROUPS {
+    let more = if all { &MORE_GROUPS[..] } else { &[] };
+    for (group, names) in GROUPS.iter().chain(more) {
         let line = |name: &&str| {
             let about = command.find_subcommand(name).and_then(|c| c.get_about());
-            format!("  {name:<15} {}\n", about.expect("every command has a description"))
+            let width = if all { 15 } else { 10 };
+            format!("  {name:<width$} {}\n", about.expect("every command has a description"))
         };
         let lines: String = names.iter().map(line).collect();
         text.push_str(&format!("{group}:\n{lines}\n"));
     }
     text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
-    text + &format!("Run `{program} help COMMAND` for more information on a command.\n\n{CODES}")
+    text.push_str(&format!("`{program} help COMMAND` describes one command.\n"));
+    if all {
+        format!("{text}\n{CODES}")
+    } else {
+        format!("{text}`{program} help --all` lists all commands and the exit codes.\n")
+    }
 }

@@ -13,15 +13,16 @@ use reproduce::bug_search::{self, Config, Search, SearchHandle};
 
 use crate::args::{Format, seeds};
 
+const AFTER_HELP: &str = "\
+A bug that is caught by a fraction r of all seeds takes about 1/r seeds in each of the 20
+ranges. A bug that is never caught uses up all seeds.
+
+A range without a catch ranks above every range with one. If the median (p50) or p95 falls on
+such a range, it is printed as a lower bound, such as `> 500`, and is null in JSON.";
+
 /// The arguments of `plants`.
-///
-/// A bug that is caught by a fraction r of all seeds takes about 1/r seeds in each of the 20
-/// ranges. A `swarm` seed takes 30 to 50 ms, so 20 seeds per range cost about 15 s of CPU time. A
-/// bug that is never caught uses up all seeds.
-///
-/// A range without a catch ranks above every range with one. If the median (p50) or p95 falls on
-/// such a range, it is printed as a lower bound, such as `> 500`, and is null in JSON.
 #[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// The injected bugs to search for [default: all except the harmless `neutral_*` ones].
     pub words: Vec<String>,

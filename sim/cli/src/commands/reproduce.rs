@@ -15,13 +15,15 @@ use crate::args::{Format, seeds};
 
 const INTERRUPTED: &str = "\ninterrupted: no results\n";
 
+const AFTER_HELP: &str = "\
+A row's verdict is `inside` if the published value, at its printed precision, overlaps the
+p5..p95 interval over the scenario's `claim_seeds` seeds, and p95 is at most 4 times p5. An
+order holds if the medians are ordered like the published figures. `explain` describes each
+verdict, as in `explain inside`.";
+
 /// The arguments of `reproduce`.
-///
-/// A row's verdict is `inside` if the published value, at its printed precision, overlaps the
-/// p5..p95 interval over the scenario's `claim_seeds` seeds, and p95 is at most 4 times p5. An
-/// order holds if the medians are ordered like the published figures. `explain` describes each
-/// verdict, as in `explain inside`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A report, or a scenario (name or .toml path) whose claims to check [default: all reports].
     pub what: Option<String>,
