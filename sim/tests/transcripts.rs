@@ -326,25 +326,29 @@ fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
     let output = wavetank(&[]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = stdout(&output);
-    let rows: Vec<Vec<&str>> = text
-        .lines()
-        .filter(|l| l.starts_with("  storm ") || l.starts_with("  cure "))
-        .map(|l| l.split_whitespace().take(3).collect())
+    let table = text.lines().skip_while(|l| !l.contains(" result ")).take_while(|l| !l.is_empty());
+    let rows: Vec<Vec<&str>> = table
+        .filter(|l| l.contains(" reproduced ") || l.contains(" fixed "))
+        .map(|l| l.split_whitespace().skip_while(|word| word.ends_with('.')).take(2).collect())
         .collect();
     let scenarios = tour_scenarios();
-    let pairs = scenarios.iter().flat_map(|(_, failing, fix)| [("storm", failing), ("cure", fix)]);
+    let pairs =
+        scenarios.iter().flat_map(|(_, failing, fix)| [(failing, "reproduced"), (fix, "fixed")]);
     let expected: Vec<Vec<&str>> =
-        pairs.map(|(kind, name)| vec![kind, name.as_str(), "SHOWN"]).collect();
+        pairs.map(|(name, result)| vec![name.as_str(), result]).collect();
     assert_eq!(rows, expected, "{text}");
+    for explanation in ["1. A slow snapshot", "2. Infrequent snapshots", "3. A stalled fsync"] {
+        assert!(text.contains(explanation), "{text}");
+    }
     let is_timeline_row = |l: &&str| l.starts_with("    ") || l.starts_with("  ! ");
-    let timeline = text.lines().skip_while(|l| !l.starts_with("  story ")).skip(1);
+    let timeline = text.lines().skip_while(|l| !l.starts_with("  timeline ")).skip(1);
     assert_eq!(
         timeline.take_while(is_timeline_row).count(),
         15 + 1,
         "expected 15 lines and a legend\n{text}"
     );
     assert_eq!(commands(&text).len(), 3, "{text}");
-    assert!(text.lines().count() <= 46, "{text}");
+    assert!(text.lines().count() <= 48, "{text}");
     assert!(text.lines().all(|l| l.chars().count() <= 110), "{text}");
     let explicit = wavetank(&["tour"]);
     assert_eq!(
@@ -380,6 +384,6 @@ fn every_metric_of_a_run_is_explained() {
         let output = wavetank(&["explain", name]);
         assert_eq!(output.status.code(), Some(0), "sim/checks/glossary.rs lacks `{name}`");
         let text = stdout(&output);
-        assert!(text.contains("   measure"), "{text}");
+        assert!(text.contains("   metric"), "{text}");
     }
 }

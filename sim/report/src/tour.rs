@@ -3,6 +3,7 @@
 //! changes come from comparing both files, and every value is a metric of the runs.
 
 use host::text::quoted;
+use kernel::outcome::Verdict;
 use kernel::run::show;
 use kernel::scenario::Scenario;
 use kernel::scenario::sibling::{Difference, differences};
@@ -22,7 +23,7 @@ const SETTINGS_MAX: usize = 2;
 /// The width at which text wraps, in characters.
 const WIDTH: usize = 110;
 
-/// One line of JSON per storm.
+/// One line of JSON per failure.
 pub fn json(result: &TourResult) -> String {
     let line = |s: &TourStop| {
         format!("{}\n", s.failure.outcome.json(s.fix.as_ref().map(|fix| &fix.outcome)))
@@ -33,33 +34,35 @@ pub fn json(result: &TourResult) -> String {
 /// The tour as text.
 pub fn text(session: &Session, result: &TourResult) -> String {
     let seed = result.seed;
-    let storms = &result.stops;
-    let first = &storms[0].failure.scenario;
-    let columns = columns(storms);
+    let stops = &result.stops;
+    let first = &stops[0].failure.scenario;
+    let columns = columns(stops);
     let about = format!(
-        "Real node code runs here in virtual time, on modelled disks, links, cores and clocks: one seed, one \
-         storm, the same every time. Each storm below stands above its cure, under the same seed {seed}: the \
-         same cluster and load but for the settings named. SHOWN: what the scenario says it shows was there, \
-         and no other check failed."
+        "Wavetank runs real node code in virtual time, on simulated disks, networks and clocks. Each \
+         failure below is reproduced with seed {seed}, and then run again with the setting that fixes it."
     );
-    let timeline = RunReport::new(session, &first.name, first, &storms[0].failure.outcome);
+    let title = |(number, stop): (usize, &TourStop)| {
+        format!("  {number}. {}\n", stop.failure.scenario.head.title.0)
+    };
+    let titles: String = (1..).zip(stops).map(title).collect();
+    let timeline = RunReport::new(session, &first.name, first, &stops[0].failure.outcome);
     let mut text = wrapped(&about, 0, WIDTH);
-    text.push_str(&format!("\n{}", rows(storms, &columns)));
+    text.push_str(&format!("\n{titles}\n{}", rows(stops, &columns)));
     if let Some(timeline) = timeline.timeline(TIMELINE_LINES) {
-        text.push_str(&format!("\n{}\n{timeline}", first.head.title.0));
+        text.push_str(&format!("\nFailure 1 in detail\n{timeline}"));
     }
-    text.push_str(&format!("\nNext\n{}", next_commands(session, storms, &columns, seed)));
+    text.push_str(&format!("\nNext\n{}", next_commands(session, stops, &columns, seed)));
     text
 }
 
 /// Returns the metrics for the table: those in `COLUMNS` that some run has, or else the scenarios'
 /// own columns.
-fn columns(storms: &[TourStop]) -> Vec<String> {
-    let has = |name: &str| storms.iter().any(|s| s.failure.outcome.measure(name).is_some());
+fn columns(stops: &[TourStop]) -> Vec<String> {
+    let has = |name: &str| stops.iter().any(|s| s.failure.outcome.measure(name).is_some());
     let mut columns: Vec<String> =
         COLUMNS.iter().filter(|c| has(c)).map(|c| (*c).to_string()).collect();
     if columns.is_empty() {
-        for name in storms.iter().flat_map(|s| &s.failure.scenario.columns) {
+        for name in stops.iter().flat_map(|s| &s.failure.scenario.columns) {
             if has(name) && !columns.contains(name) && columns.len() < COLUMNS.len() {
                 columns.push(name.clone());
             }
@@ -70,7 +73,7 @@ fn columns(storms: &[TourStop]) -> Vec<String> {
 
 /// Renders the table. Each run has a line of metrics, and a line with the settings in which it
 /// differs from its counterpart.
-fn rows(storms: &[TourStop], columns: &[String]) -> String {
+fn rows(stops: &[TourStop], columns: &[String]) -> String {
     let split = |name: &String| match name.rsplit_once('_') {
         Some((head, tail)) => (format!("{head}_"), tail.to_string()),
         None => (String::new(), name.clone()),
@@ -80,16 +83,21 @@ fn rows(storms: &[TourStop], columns: &[String]) -> String {
     let line = |cells: [&str; 3], rest: Vec<String>| {
         cells.iter().map(|c| (*c).to_string()).chain(rest).collect::<Vec<String>>()
     };
-    let mut rows = vec![line(["", "", ""], upper), line(["", "scenario", "verdict"], lower)];
-    for TourStop { failure: storm, fix, .. } in storms {
+    let mut rows = vec![line(["", "", ""], upper), line(["", "scenario", "result"], lower)];
+    for (number, TourStop { failure, fix, .. }) in (1..).zip(stops) {
         let (failure_settings, fix_settings) =
-            settings(&storm.scenario, fix.as_ref().map(|fix| &*fix.scenario));
-        let storm = ("storm", &storm.outcome, failure_settings);
-        let fix = fix.as_ref().map(|fix| ("cure", &fix.outcome, fix_settings));
-        for (kind, outcome, settings) in std::iter::once(storm).chain(fix) {
+            settings(&failure.scenario, fix.as_ref().map(|fix| &*fix.scenario));
+        let failure = (format!("{number}."), "reproduced", &failure.outcome, failure_settings);
+        let fix = fix.as_ref().map(|fix| (String::new(), "fixed", &fix.outcome, fix_settings));
+        for (number, expected, outcome, settings) in std::iter::once(failure).chain(fix) {
             let metric = |name: &String| outcome.measure(name).map_or("-".to_string(), show);
             let metrics = columns.iter().map(metric).collect();
-            rows.push(line([kind, &outcome.scenario, &verdict_label(outcome.verdict)], metrics));
+            let result = match outcome.verdict {
+                Verdict::Shown | Verdict::Pass => expected.to_string(),
+                Verdict::NotShown => format!("NOT {}", expected.to_uppercase()),
+                other => verdict_label(other),
+            };
+            rows.push(line([&number, &outcome.scenario, &result], metrics));
             rows.push(line(["", &format!("  {settings}"), ""], Vec::new()));
         }
     }
@@ -101,8 +109,8 @@ fn rows(storms: &[TourStop], columns: &[String]) -> String {
 
 /// Returns the settings in which a scenario and its fix differ, as (the scenario's values, the
 /// fix's values).
-fn settings(storm: &Scenario, fix: Option<&Scenario>) -> (String, String) {
-    let differences = fix.map_or_else(Vec::new, |fix| differences(storm, fix));
+fn settings(failure: &Scenario, fix: Option<&Scenario>) -> (String, String) {
+    let differences = fix.map_or_else(Vec::new, |fix| differences(failure, fix));
     let of = |value: fn(&Difference) -> &Option<String>| {
         let one = |d: &Difference| {
             let name = d.key.strip_prefix("cluster.config.").unwrap_or(&d.key);
@@ -119,30 +127,24 @@ fn settings(storm: &Scenario, fix: Option<&Scenario>) -> (String, String) {
 }
 
 /// Renders the suggested next commands, each with its purpose.
-fn next_commands(session: &Session, storms: &[TourStop], columns: &[String], seed: u64) -> String {
-    let first = &storms[0].failure.scenario.name;
-    let last = &storms[storms.len() - 1].failure.scenario;
+fn next_commands(session: &Session, stops: &[TourStop], columns: &[String], seed: u64) -> String {
+    let first = &stops[0].failure.scenario.name;
+    let last = &stops[stops.len() - 1].failure.scenario;
     let measures = &session.registry.measures;
     let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
     let (word, what) = match known {
-        Some(column) => (column, "what a column means"),
-        None => (first, "what the first storm is about"),
+        Some(column) => (column, "describe a metric"),
+        None => (first, "describe failure 1"),
     };
     let program = session.registry.program();
     let seeds = last.ci.seeds.min(20);
     let mut lines = vec![
-        (
-            format!("run {} --seed {seed}", quoted(first)),
-            "its whole page: plan, story, every figure",
-        ),
+        (format!("run {} --seed {seed}", quoted(first)), "the full report of failure 1"),
         (format!("explain {}", quoted(word)), what),
-        (
-            format!("sweep {} --seeds 0..{seeds}", quoted(&last.name)),
-            "the last storm under other seeds",
-        ),
+        (format!("sweep {} --seeds 0..{seeds}", quoted(&last.name)), "try more seeds"),
     ];
     if session.registry.node("program").is_some() {
-        lines.push(("storm -- ./my-server".into(), "a program of your own in one"));
+        lines.push(("storm -- ./my-server".into(), "test your own program"));
     }
     let row = |(command, what): &(String, &str)| {
         vec![format!("{program} {command}"), format!("# {what}")]

@@ -104,7 +104,7 @@ fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
     let tour = run_example(&root(), "");
     assert_eq!(tour.status.code(), Some(0), "{tour:?}");
     let text = stdout(&tour);
-    for row in ["storm  partition_splits_pair  SHOWN", "cure   partition_halts_pair   SHOWN"] {
+    for row in ["partition_splits_pair  reproduced", "partition_halts_pair   fixed"] {
         assert!(text.contains(row), "{text}");
     }
     let commands: Vec<&str> =
