@@ -14,7 +14,8 @@ use serde::Serialize;
 
 use crate::error::Error;
 use crate::files::write_atomically;
-use crate::hash::{build_hash, scenario_digest};
+use crate::hash::{build_hash, scenario_digest, short_hash};
+use crate::sweep::commands::fingerprint;
 
 /// The first line of the file that accompanies a list of failed seeds.
 const FILE_HEADER: &str = "origin 1";
@@ -25,10 +26,22 @@ const FILE_HEADER: &str = "origin 1";
 pub struct Origin {
     /// The version of Wavetank.
     pub version: String,
-    /// A hash of the executable, because the version does not change during development.
+    /// A hash of the executable and of any programs under test. The version alone does not change
+    /// during development.
     pub build: String,
     /// A hash of every value of the scenario and its profile, after `--set`.
     pub scenario: String,
+}
+
+/// Shortens the hash of the executable, which may be followed by that of the programs under test, to
+/// the 16 digits of [`Origin::build`].
+pub(crate) fn build_id(hashes: &str) -> String {
+    const EXECUTABLE_DIGITS: usize = 32;
+    if hashes.len() > EXECUTABLE_DIGITS {
+        short_hash(hashes.as_bytes())
+    } else {
+        hashes.chars().take(16).collect()
+    }
 }
 
 impl Origin {
@@ -36,7 +49,9 @@ impl Origin {
     pub fn current(scenario: &Scenario) -> Origin {
         let values = scenario_digest(scenario, |_| true);
         let version = env!("CARGO_PKG_VERSION").to_string();
-        let build = build_hash().map_or("unknown".to_string(), |hash| hash[..16].to_string());
+        let programs = fingerprint(scenario).unwrap_or_default();
+        let build =
+            build_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
         Origin { version, build, scenario: values.hex()[..16].to_string() }
     }
 

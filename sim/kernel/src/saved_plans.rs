@@ -44,6 +44,7 @@ use crate::changes::{Changes, split_setting};
 use crate::error::{Error, worst};
 use crate::files::write_atomically;
 use crate::origin::Origin;
+use crate::sweep::commands::fingerprint;
 use crate::session::Session;
 use crate::shrink::Failure as Kind;
 
@@ -410,8 +411,9 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
     };
     let lock = root.join("Cargo.lock");
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
+    let programs = fingerprint(scenario).unwrap_or_default();
     let Origin { version, build, scenario } = Origin::current(scenario);
-    let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? };
+    let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
         ("tool", version),
         ("build", build),

@@ -51,7 +51,7 @@
 // Public only for the other crates of this workspace.
 #[doc(hidden)]
 pub mod batch;
-mod commands;
+pub(crate) mod commands;
 mod config;
 pub mod coverage;
 mod directory;

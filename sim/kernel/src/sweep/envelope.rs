@@ -11,7 +11,7 @@ use super::commands::fingerprint;
 use super::spec::LoadedSpec;
 use crate::error::Error;
 use crate::hash::{build_hash, scenario_digest, short_hash};
-use crate::origin::Origin;
+use crate::origin::{Origin, build_id};
 use crate::seeds::Seeds;
 
 /// The format that is written, and the latest that is read.
@@ -110,7 +110,7 @@ impl Envelope {
         let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
         Origin {
             version: or_unknown(&self.tool),
-            build: or_unknown(&self.program).chars().take(16).collect(),
+            build: build_id(&or_unknown(&self.program)),
             scenario: or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),
         }
     }
