@@ -1,0 +1,57 @@
+//! Follows `sim/docs/tutorial.md`: saves its service, runs its commands in a shell, and applies its fix.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::pages::blocks;
+use crate::program::{self, root};
+
+/// Runs a block of shell commands in `dir`, and returns the last exit code and the output.
+fn shell(dir: &Path, script: &str) -> (Option<i32>, String) {
+    let script = format!("wavetank() {{ \"$BINARY\" \"$@\"; }}\n{script}");
+    let output = Command::new("sh")
+        .args(["-c", &script])
+        .current_dir(dir)
+        .env("BINARY", env!("CARGO_BIN_EXE_wavetank"))
+        .env("WAVETANK_STATE", dir.join("state"))
+        .env("NO_COLOR", "1")
+        .output()
+        .unwrap();
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+}
+
+#[test]
+fn bug_is_found_shrunk_fixed_and_guarded() {
+    if !Path::new("/usr/bin/python3").exists() {
+        return program::skip("the tutorial needs /usr/bin/python3");
+    }
+    let page = fs::read_to_string(root().join("sim/docs/tutorial.md")).unwrap();
+    let [service, fix] = blocks(&page, "python")[..] else { panic!("expected two Python blocks") };
+    let [find, inspect, shrink, sweep] = blocks(&page, "sh")[..] else {
+        panic!("expected four shell blocks")
+    };
+    assert!(service.lines().count() <= 30);
+    // Outside this repository, so that the saved plan does not end up in its `faults/plans`.
+    let dir = std::env::temp_dir().join(format!("wavetank-tutorial-{}", std::process::id()));
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("kv.py"), service).unwrap();
+
+    let (code, text) = shell(&dir, find);
+    assert!(code == Some(1) && text.contains("acked_durable"), "{text}");
+    let (code, text) = shell(&dir, inspect);
+    assert!(code == Some(1) && text.contains("power lost"), "{text}");
+    assert!(dir.join("kv.html").is_file());
+    let (code, text) = shell(&dir, shrink);
+    assert!(code == Some(0) && text.contains("smallest"), "{text}");
+
+    let plan = "wavetank run kv.toml --plan faults/plans/*.toml";
+    assert_eq!(shell(&dir, plan).0, Some(1));
+
+    let rename = service.lines().find(|line| line.contains("os.rename")).unwrap();
+    assert!(fix.starts_with(rename), "the fix replaces that line");
+    fs::write(dir.join("kv.py"), service.replace(rename, fix.trim_end())).unwrap();
+    let (code, text) = shell(&dir, sweep);
+    assert!(code == Some(0) && text.contains("    passes  acked_durable"), "{text}");
+    fs::remove_dir_all(dir).unwrap();
+}
