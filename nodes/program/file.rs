@@ -68,7 +68,9 @@ pub fn node_spec(node: &'static NodeType, flags: &Serve) -> Result<NodeSpec, Fai
         check_advertised_addresses(&members.all)
             .map_err(|why| invalid_value(flags, from_flags, &why))?;
     }
-    let data = flags.data.clone().or(contents.data);
+    // A shell does not expand `--data=~/n1`.
+    let data = flags.data.as_deref().map(|path| expand_home(path, std::env::home_dir()));
+    let data = data.transpose().map_err(Failure::usage)?.or(contents.data);
     let data = data.ok_or_else(|| Failure::usage("no data directory given; pass --data DIR"))?;
     Ok(NodeSpec { node, config, members, data })
 }
@@ -186,7 +188,10 @@ fn read(
     }
     if let Some(text) = reader.one("", "data") {
         let dir = file.and_then(Path::parent).unwrap_or(Path::new(""));
-        contents.data = Some(dir.join(text));
+        match expand_home(Path::new(&text), std::env::home_dir()) {
+            Ok(path) => contents.data = Some(dir.join(path)),
+            Err(why) => reader.problem("data", why),
+        }
     }
     reader.expect("", "member");
     for at in 0..doc.count("member") {
@@ -279,6 +284,17 @@ fn validate_members(members: &[Member]) -> Result<(), String> {
     }
 }
 
+/// Replaces a leading `~` with the home directory, as a shell does. `~user` is rejected.
+fn expand_home(path: &Path, home: Option<PathBuf>) -> Result<PathBuf, String> {
+    if !path.as_os_str().as_encoded_bytes().starts_with(b"~") {
+        return Ok(path.to_path_buf());
+    }
+    match (path.strip_prefix("~"), home) {
+        (Ok(rest), Some(home)) => Ok(home.join(rest)),
+        _ => Err(format!("cannot expand `~` in `{}`; write the full path", path.display())),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -309,6 +325,17 @@ mod tests {
         let block = manual.split("```toml\n").nth(1).and_then(|b| b.split("```").next());
         let contents = parse(block.expect("a TOML example in the manual")).ok().unwrap();
         assert_eq!((contents.me, contents.members.len()), (Some(1), 3));
+    }
+
+    #[test]
+    fn leading_tilde_is_the_home_directory() {
+        let expand = |path: &str| expand_home(Path::new(path), Some("/home/me".into()));
+        assert_eq!(expand("~/n1"), Ok("/home/me/n1".into()));
+        assert_eq!(expand("./~/n1"), Ok("./~/n1".into()));
+        assert!(expand("~you/n1").unwrap_err().contains("write the full path"));
+        assert!(expand_home(Path::new("~/n1"), None).is_err());
+        let data = parse("data = \"~/n1\"").ok().unwrap().data;
+        assert_eq!(data, std::env::home_dir().map(|home| home.join("n1")));
     }
 
     #[test]

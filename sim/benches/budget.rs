@@ -22,7 +22,7 @@ use kernel::scenario::Scenario;
 use rustix::time::{ClockId, clock_gettime};
 
 use rows::{ROWS, Row};
-use table::Figures;
+use table::SeedCost;
 
 const USAGE: &str = "\
 cargo bench                  print the whole table (ten minutes); instruction counts need valgrind
@@ -73,7 +73,7 @@ impl Bench {
     }
 
     /// Measures the mean cost of one seed of `row`, except for its instructions.
-    fn time_row(&self, row: &Row<'_>) -> Result<Figures, String> {
+    fn time_row(&self, row: &Row<'_>) -> Result<SeedCost, String> {
         let scenario = self.scenario(row)?;
         let mut times = [Duration::ZERO; ROUNDS];
         let mut counts = [0; 3];
@@ -84,7 +84,7 @@ impl Bench {
         }
         times.sort();
         let counts = counts.map(|total| total / row.seeds);
-        Ok(Figures { time: times[ROUNDS / 2], instructions: None, counts })
+        Ok(SeedCost { time: times[ROUNDS / 2], instructions: None, counts })
     }
 
     /// Prints the table of `rows`. Returns the peak memory in MB after the first row, and the
@@ -104,7 +104,7 @@ impl Bench {
             let total = instructions::for_seeds(index, row.seeds, named)
                 .map_err(|why| count_error = Some(why));
             let instructions = total.ok().map(|total| total / row.seeds);
-            print(&table::line(row.name, row.budget, &Figures { instructions, ..figures }));
+            print(&table::line(row.name, row.budget, &SeedCost { instructions, ..figures }));
         }
         Ok((peak.unwrap_or(0), count_error))
     }

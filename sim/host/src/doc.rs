@@ -340,6 +340,13 @@ impl<'a> Reader<'a> {
         key
     }
 
+    /// Returns the number of `[[name]]` tables, and declares `name` as a valid top-level key, so that
+    /// it is suggested for a misspelt table even if there is none.
+    pub fn tables(&mut self, name: &str) -> usize {
+        self.expected.entry(String::new()).or_default().push(name.to_string());
+        self.doc.count(name)
+    }
+
     /// Reads a single value, if the key is set.
     pub fn one(&mut self, section: &str, name: &str) -> Option<String> {
         let key = self.expect(section, name);

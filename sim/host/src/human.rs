@@ -7,6 +7,7 @@ use std::fmt::Display;
 pub fn grouped(count: impl Display) -> String {
     let text = count.to_string();
     let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
+    let (digits, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
     let mut out = sign.to_string();
     for (i, digit) in digits.chars().enumerate() {
         if i > 0 && (digits.len() - i).is_multiple_of(3) {
@@ -14,7 +15,7 @@ pub fn grouped(count: impl Display) -> String {
         }
         out.push(digit);
     }
-    out
+    out + fraction
 }
 
 /// A count followed by a plural phrase. For a count of 1, the phrase's first plural noun becomes
@@ -82,6 +83,7 @@ mod tests {
     #[test]
     fn thousands_are_separated() {
         assert_eq!(grouped(7), "7");
+        assert_eq!(grouped(1234.56), "1,234.56");
         assert_eq!(grouped(1_234_567), "1,234,567");
         assert_eq!(grouped(-123_456), "-123,456");
     }

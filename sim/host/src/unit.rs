@@ -7,11 +7,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+const SECONDS: (&str, u64) = ("s", 1_000_000_000);
 const TIMES: [(&str, u64); 7] = [
     ("ns", 1),
     ("us", 1_000),
     ("ms", 1_000_000),
-    ("s", 1_000_000_000),
+    SECONDS,
     ("min", 60_000_000_000),
     ("h", 3_600_000_000_000),
     ("d", 86_400_000_000_000),
@@ -128,8 +129,19 @@ fn parse_quantity(
         let mut likely = units[2..].iter().chain(&units[..2]);
         let fits =
             |u: &&(&str, u64)| scale_decimal(number, u.1).is_some_and(|n| allowed.contains(&n));
-        let advice = likely.find(fits).map(|u| format!("; write \"{number}{}\"", u.0));
-        let advice = advice.unwrap_or_default();
+        let advice = match likely.find(fits) {
+            // Both are common, and the number alone does not tell which was meant.
+            Some(("ms", _))
+                if fits(&&SECONDS) && scale_decimal(number, 1).is_none_or(|n| n < 10) =>
+            {
+                format!("; write \"{number}s\" or \"{number}ms\"")
+            }
+            Some(("ms", _)) if fits(&&SECONDS) => {
+                format!("; write \"{number}ms\" or \"{number}s\"")
+            }
+            Some((unit, _)) => format!("; write \"{number}{unit}\""),
+            None => String::new(),
+        };
         return Err(format!("`{text}` has no unit{advice} (units: {})", known.join(" ")));
     }
     let Some(&(_, scale)) = units.iter().find(|u| u.0 == unit) else {

@@ -36,7 +36,7 @@ pub fn write_atomically_with(
 }
 
 /// Checks that `path` can be written, so that the error comes before a long run rather than after
-/// it.
+/// it. Creates missing parent directories.
 ///
 /// Also rejects an existing file whose extension and first bytes both differ from those of `kind`,
 /// such as the profile that was just read.
@@ -57,6 +57,9 @@ pub fn check_writable(path: &Path, kind: &str) -> Result<(), Error> {
             path.display()
         );
         return Err(Error::usage(text));
+    }
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent).map_err(|e| Error::io(parent, &e))?;
     }
     let probe = match fs::File::create_new(path) {
         Ok(_) => fs::remove_file(path),

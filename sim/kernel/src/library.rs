@@ -135,6 +135,19 @@ impl Library {
         self.names("studies", &self.registry.studies)
     }
 
+    /// Returns whether this is the name of a study, or the path of a study file. A study file has
+    /// the key `scenario`, which scenario files lack.
+    pub fn is_study(&self, name_or_path: &str) -> bool {
+        if !is_toml(name_or_path) {
+            return self.study_names().iter().any(|name| name == name_or_path);
+        }
+        let doc = self
+            .study_text(name_or_path)
+            .ok()
+            .and_then(|text| Doc::parse(name_or_path, &text, "").ok());
+        doc.is_some_and(|doc| doc.get("scenario").is_some())
+    }
+
     /// The title of a study; `None` if its file cannot be read.
     pub fn study_title(&self, name: &str) -> Option<String> {
         self.title_in("studies", &self.registry.studies, name)

@@ -44,9 +44,9 @@ use crate::changes::{Changes, split_setting};
 use crate::error::{Error, worst};
 use crate::files::write_atomically;
 use crate::origin::Origin;
-use crate::sweep::commands::fingerprint;
 use crate::session::Session;
 use crate::shrink::Failure as Kind;
+use crate::sweep::commands::fingerprint;
 
 /// The directory of saved plans, relative to the project root.
 const PLANS_DIR: &str = "faults/plans";

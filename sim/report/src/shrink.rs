@@ -79,8 +79,10 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     for (client, op) in &result.best.asked {
         clients.entry(*client).or_default().push(op.to_string());
     }
-    let clients: Vec<String> =
-        clients.iter().map(|(client, ops)| format!("c{} {}", client + 1, ops.join(" "))).collect();
+    let clients: Vec<String> = clients
+        .iter()
+        .map(|(client, ops)| format!("client c{}: operation {}", client + 1, ops.join(", ")))
+        .collect();
     text.push_str(&wrapped(&clients.join("; "), 4, 100));
     text.push_str(&format!("\n  rerun      {command}\n"));
     text

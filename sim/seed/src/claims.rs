@@ -180,7 +180,7 @@ impl Claims {
         }
         let sibling_of = r.one("", "sibling_of");
         let mut rows: Vec<Row> = Vec::new();
-        for i in 0..r.doc.count("claim") {
+        for i in 0..r.tables("claim") {
             let Some(row) = read_row(r, registry, &format!("claim.{i}"), &known_keys) else {
                 continue;
             };

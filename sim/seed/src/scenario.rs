@@ -406,7 +406,7 @@ fn read_faults(
     swarm: &Swarm,
 ) -> Vec<FaultSpec> {
     let node = registry.node(&cluster.node.0).filter(|_| r.problems.is_empty());
-    let count = r.doc.count("fault");
+    let count = r.tables("fault");
     let read = |i| {
         let spec = FaultSpec::read(r, registry, i, cluster.hosts, swarm)?;
         triggers::check(r, registry, &cluster.node.0, i, &spec.when);

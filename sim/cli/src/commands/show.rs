@@ -11,7 +11,7 @@ use crate::args::{seed, setting};
 /// The arguments of `show`.
 #[derive(Debug, Args)]
 pub struct Show {
-    /// A scenario name, the path of a .toml file, or a study name (to list the study's cells).
+    /// A scenario name, a study name (to list its cells), or the path of a .toml file of either.
     pub scenario: String,
     /// Also show the fault plan and the configuration that this seed generates.
     #[arg(long, value_parser = seed)]
@@ -23,7 +23,7 @@ pub struct Show {
 
 /// Prints the effective scenario, or the study.
 pub fn show(session: &Session, args: &Show) -> Result<i32, Error> {
-    if session.library.study_names().contains(&args.scenario) {
+    if session.library.is_study(&args.scenario) {
         out(&report::show::study(&session.library.study(&args.scenario)?));
     } else {
         let scenario = session.scenario(&args.scenario, &args.sets)?;

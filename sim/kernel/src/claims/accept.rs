@@ -157,7 +157,7 @@ pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
 /// Compares one metric with a published value or bound. For an ordering of several metrics, use
 /// [`in_order`].
 pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
-    let inside_if = |inside_if: bool| if inside_if { Standing::Inside } else { Standing::Outside };
+    let inside_if = |holds: bool| if holds { Standing::Inside } else { Standing::Outside };
     match printed {
         Printed::MoreThan(bound) => inside_if(spread.p5 > bound.value()),
         Printed::LessThan(bound) => inside_if(spread.p95 < bound.value()),

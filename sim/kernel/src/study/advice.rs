@@ -84,6 +84,29 @@ impl Advice {
     }
 }
 
+/// Returns an error message for the first constraint whose bound does not have the unit that
+/// `unit_of` gives for its column. Columns with an unknown unit are skipped.
+pub(super) fn unit_mismatch(
+    study: &Study,
+    unit_of: impl Fn(usize) -> Option<Unit>,
+) -> Option<String> {
+    study.constraints.iter().find_map(|c| {
+        let column = &study.columns[c.column];
+        let unit = unit_of(c.column)?;
+        let needs_unit = [Unit::Time, Unit::Bytes].contains(&unit) && column.per.is_none();
+        let is_bare_zero = c.unit.is_none() && c.bound == 0.0;
+        if c.unit == needs_unit.then_some(unit) || is_bare_zero {
+            return None;
+        }
+        let expected = match unit {
+            Unit::Time if needs_unit => "a duration, such as 500ms",
+            Unit::Bytes if needs_unit => "a size, such as 10MB",
+            _ => "a number without a unit",
+        };
+        Some(format!("constraint `{}`: the bound of {} must be {expected}", c.text, column.name))
+    })
+}
+
 impl Table {
     /// The unit of a column, as it appears in JSON.
     pub fn unit(&self, study: &Study, column: usize) -> String {
@@ -93,21 +116,7 @@ impl Table {
     /// Returns an error message for the first constraint whose bound has a different unit than its
     /// column.
     pub fn mismatch(&self, study: &Study) -> Option<String> {
-        study.constraints.iter().find_map(|c| {
-            let column = &study.columns[c.column];
-            let unit = self.units[c.column]?;
-            let needs = [Unit::Time, Unit::Bytes].contains(&unit) && column.per.is_none();
-            let needs = needs.then_some(unit);
-            let name = &column.name;
-            let unit_name = column.unit(unit);
-            let wrong = c.unit != needs && !(c.unit.is_none() && c.bound == 0.0);
-            wrong.then(|| {
-                format!(
-                    "constraint `{}`: the bound has the wrong unit; {name} is measured in {unit_name}",
-                    c.text
-                )
-            })
-        })
+        unit_mismatch(study, |column| self.units[column])
     }
 
     /// Returns the constraints that a cell violates. A constraint on an unmeasured column is

@@ -182,8 +182,8 @@ fn find_param(r: &mut Reader<'_>, key: &str, name: &str, params: &[Param]) -> Op
 
 fn read_params(r: &mut Reader<'_>) -> Vec<Param> {
     let mut out: Vec<Param> = Vec::new();
-    let has_cell_list = r.doc.count("cell") > 0;
-    for i in 0..r.doc.count("param") {
+    let has_cell_list = r.tables("cell") > 0;
+    for i in 0..r.tables("param") {
         let section = format!("param.{i}");
         let name = r.one(&section, "name").unwrap_or_default();
         let keys = r.many(&section, "keys");
@@ -225,7 +225,7 @@ fn read_params(r: &mut Reader<'_>) -> Vec<Param> {
 
 fn read_design(r: &mut Reader<'_>, params: &[Param]) -> Design {
     let mut cells = Vec::new();
-    for i in 0..r.doc.count("cell") {
+    for i in 0..r.tables("cell") {
         let section = format!("cell.{i}");
         let mut cell = Vec::new();
         for param in params {
@@ -276,7 +276,7 @@ fn read_columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
 }
 
 fn read_constraints(r: &mut Reader<'_>, columns: &[Column]) -> Vec<Constraint> {
-    let sections = (0..r.doc.count("constraint")).map(|i| format!("constraint.{i}"));
+    let sections = (0..r.tables("constraint")).map(|i| format!("constraint.{i}"));
     sections.filter_map(|section| read_constraint(r, &section, columns)).collect()
 }
 

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use super::advice::unit_mismatch;
 use super::cells::LoadedStudy;
 use super::config::StudyConfig;
 use super::directory::{OpenedStore, Store};
@@ -213,7 +214,11 @@ impl<'a> StudyRunner<'a> {
                     WorkerMessage::Result(row) => {
                         counts.finished += 1;
                         counts.failed += u64::from(!row.is_complete());
-                        store.append(row).err()
+                        // A metric's unit is known only once a run has measured it.
+                        let unit_of = |column: usize| Some((*row.data.get(column)?)?.1);
+                        let mismatch = unit_mismatch(&self.loaded.study, unit_of)
+                            .map(|why| Error::data(format!("{}: {why}", self.name())));
+                        store.append(row).err().or(mismatch)
                     }
                     WorkerMessage::Note(note) => {
                         self.session.note(&note);

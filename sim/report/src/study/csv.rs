@@ -43,10 +43,28 @@ fn statistics(summary: Option<&Summary>) -> Vec<String> {
     numbers.iter().map(f64::to_string).collect()
 }
 
-/// Quotes a CSV field if necessary.
+/// Quotes a CSV field if necessary. Text that a spreadsheet would evaluate as a formula gets a
+/// leading apostrophe; a signed number does not.
 fn field(text: &str) -> String {
-    if text.contains([',', '"', '\n']) {
+    let is_formula =
+        text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
+    let text = if is_formula { format!("'{text}") } else { text.to_string() };
+    if text.contains([',', '"', '\n', '\r']) {
         return format!("\"{}\"", text.replace('"', "\"\""));
     }
-    text.to_string()
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::field;
+
+    #[test]
+    fn formulas_stay_text_and_numbers_stay_numbers() {
+        assert_eq!(field("=1+1"), "'=1+1");
+        assert_eq!(field("@SUM(A1,A2)"), "\"'@SUM(A1,A2)\"");
+        assert_eq!(field("-5ms"), "'-5ms");
+        assert_eq!(field("-1.5"), "-1.5");
+        assert_eq!(field("a=b"), "a=b");
+    }
 }

@@ -20,7 +20,7 @@ pub(super) fn read(
 ) -> (Vec<Arc<dyn Workload>>, bool) {
     let mut out = Vec::<Arc<dyn Workload>>::new();
     let mut dated = false;
-    let count = r.doc.count("workload");
+    let count = r.tables("workload");
     if count == 0 {
         r.problem("workload", "a scenario needs at least one [[workload]]");
     }
