@@ -61,6 +61,7 @@ mod merge;
 mod other_build;
 mod outcome;
 mod rerun;
+mod reworded;
 mod run;
 mod runner;
 mod schedule;

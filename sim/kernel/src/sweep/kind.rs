@@ -63,7 +63,7 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
             }
             Some(other) => Err(format!(
                 "unsupported format {other}; this version reads format {FORMAT}, so use a \
-                     newer version"
+                 newer version"
             )),
         }
     };

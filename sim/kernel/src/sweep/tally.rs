@@ -19,6 +19,7 @@ use seed::scenario::Scenario;
 
 use super::coverage::Coverage;
 use super::kind::{Kind, signature};
+use super::reworded::former_text;
 use crate::error::worst;
 use crate::result::{Checked, SeedResult};
 use crate::text::clipped;
@@ -304,6 +305,10 @@ impl Tally {
         let check = failed.check.clone();
         let check_failures = self.by_check.entry((class.clone(), check.clone())).or_default();
         let kind = Kind { scenario: run.scenario.clone(), class, check, place: signature(&text) };
+        let former = Kind { place: signature(&former_text(&kind.check, &text)), ..kind.clone() };
+        if self.known.contains(&former) {
+            self.known.insert(kind.clone());
+        }
         if self.failures.len() < LISTED_FAILURES_MAX
             && !(self.new_only && self.known.contains(&kind))
         {
