@@ -45,7 +45,7 @@ fn parse_format(text: &str, node_type: &str, formats: &RangeInclusive<u32>) -> i
     if kind.is_empty() {
         let text = format!(
             "the file `{KIND_FILE}` is empty; it should name the type of node that created this \
-                 directory"
+             directory"
         );
         return Err(invalid_input(text));
     }

@@ -199,7 +199,7 @@ fn cause_reports_running_out_of_time() {
     assert_eq!(json(&hurried)[0]["complete"], false);
     let text = wavetank(&hurried.split(' ').collect::<Vec<_>>()).stdout;
     let text = String::from_utf8(text).expect("UTF-8");
-    assert!(text.contains("ran out of time") && !text.contains("No instant"), "{text}");
+    assert!(text.contains("ran out of time") && !text.contains("No deciding interval"), "{text}");
 }
 
 #[test]

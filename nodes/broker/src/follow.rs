@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Addr, Class, Mono, Mutex, Thread, Work};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
 use tokio::sync::Notify;
@@ -327,7 +327,7 @@ impl Fetcher {
         {
             return Ok(());
         }
-        if part.error == Kafka::OffsetOutOfRange.code() && part.start >= 0 {
+        if part.error == ResponseError::OffsetOutOfRange.code() && part.start >= 0 {
             return replica.reset_to(part.start).await;
         }
         if part.error != 0 {

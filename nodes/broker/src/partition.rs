@@ -23,7 +23,7 @@ mod topic;
 use std::collections::BTreeMap;
 
 use host::Mono;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
 use crate::control::PartitionState;
 use crate::event::BrokerEvent as Event;
@@ -133,14 +133,14 @@ impl Partition {
     }
 
     /// Returns the offset up to which consumers may read (exclusive).
-    pub(crate) fn visible_end(&self) -> Result<i64, Kafka> {
+    pub(crate) fn visible_end(&self) -> Result<i64, ResponseError> {
         match &self.role {
             Role::Leader(leading) if self.rules.plants.fetch_beyond_watermark => {
                 Ok(leading.ends.end)
             }
             Role::Leader(leading) if self.exposes_watermark(leading) => Ok(self.watermark),
-            Role::Leader(_) => Err(Kafka::OffsetNotAvailable),
-            _ => Err(Kafka::NotLeaderOrFollower),
+            Role::Leader(_) => Err(ResponseError::OffsetNotAvailable),
+            _ => Err(ResponseError::NotLeaderOrFollower),
         }
     }
 
@@ -184,16 +184,16 @@ impl Partition {
 
     /// Checks that this broker is the leader and that a request's leader epoch matches. An `epoch`
     /// of -1 skips the epoch check.
-    pub(crate) fn check_leader_epoch(&self, epoch: i32) -> Result<(), Kafka> {
+    pub(crate) fn check_leader_epoch(&self, epoch: i32) -> Result<(), ResponseError> {
         match self.role {
             Role::Leader(_) => {}
-            Role::Deleted => return Err(Kafka::UnknownTopicOrPartition),
-            _ => return Err(Kafka::NotLeaderOrFollower),
+            Role::Deleted => return Err(ResponseError::UnknownTopicOrPartition),
+            _ => return Err(ResponseError::NotLeaderOrFollower),
         }
         match epoch {
             _ if epoch < 0 || self.rules.plants.epoch_unchecked => Ok(()),
-            _ if epoch < self.epoch => Err(Kafka::FencedLeaderEpoch),
-            _ if epoch > self.epoch => Err(Kafka::UnknownLeaderEpoch),
+            _ if epoch < self.epoch => Err(ResponseError::FencedLeaderEpoch),
+            _ if epoch > self.epoch => Err(ResponseError::UnknownLeaderEpoch),
             _ => Ok(()),
         }
     }
@@ -372,12 +372,14 @@ impl Partition {
         (follower, broker_epoch): (i32, i64),
         offset: i64,
         now: Mono,
-    ) -> Result<Effects, Kafka> {
+    ) -> Result<Effects, ResponseError> {
         let mut effects = Effects::default();
-        let Role::Leader(leading) = &mut self.role else { return Err(Kafka::NotLeaderOrFollower) };
+        let Role::Leader(leading) = &mut self.role else {
+            return Err(ResponseError::NotLeaderOrFollower);
+        };
         let end = leading.ends.end;
         let Some(known) = leading.followers.get_mut(&follower) else {
-            return Err(Kafka::NotLeaderOrFollower);
+            return Err(ResponseError::NotLeaderOrFollower);
         };
         if (broker_epoch, offset) < (known.broker_epoch, known.end) {
             // This fetch was delayed and is older than one already handled.

@@ -88,10 +88,10 @@ fn leader_log_counts_only_up_to_durable_offset() {
 #[test]
 fn new_leader_hides_watermark_until_epoch_start_offset() {
     let mut partition = leader(ALL, 10);
-    assert_eq!(partition.visible_end(), Err(Kafka::OffsetNotAvailable));
+    assert_eq!(partition.visible_end(), Err(ResponseError::OffsetNotAvailable));
     partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
     assert!(partition.on_follower_fetch((3, 1), 9, at(1)).unwrap().events.is_empty());
-    assert_eq!(partition.visible_end(), Err(Kafka::OffsetNotAvailable));
+    assert_eq!(partition.visible_end(), Err(ResponseError::OffsetNotAvailable));
     assert_eq!(
         event_names(&partition.on_follower_fetch((3, 1), 10, at(2)).unwrap()),
         ["watermark"]
@@ -119,8 +119,8 @@ fn requests_with_wrong_leader_epoch_are_rejected() {
     let mut partition = leader(ALL, 0);
     assert_eq!(partition.check_leader_epoch(-1), Ok(()));
     assert_eq!(partition.check_leader_epoch(5), Ok(()));
-    assert_eq!(partition.check_leader_epoch(4), Err(Kafka::FencedLeaderEpoch));
-    assert_eq!(partition.check_leader_epoch(6), Err(Kafka::UnknownLeaderEpoch));
+    assert_eq!(partition.check_leader_epoch(4), Err(ResponseError::FencedLeaderEpoch));
+    assert_eq!(partition.check_leader_epoch(6), Err(ResponseError::UnknownLeaderEpoch));
     let effects = partition.update(
         (&partition_state(2, 6, 8, ALL), &[]),
         EndOffsets { end: 0, durable: 0 },
@@ -132,7 +132,7 @@ fn requests_with_wrong_leader_epoch_are_rejected() {
             && partition.accepts_fetch_response(2, 6)
             && !partition.accepts_fetch_response(2, 5)
     );
-    assert_eq!(partition.check_leader_epoch(6), Err(Kafka::NotLeaderOrFollower));
+    assert_eq!(partition.check_leader_epoch(6), Err(ResponseError::NotLeaderOrFollower));
     let late = partition.update(
         (&partition_state(1, 5, 7, ALL), &[]),
         EndOffsets { end: 0, durable: 0 },

@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use host::{Host, Members, Mono, Mutex, Thread, Work};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 
 use crate::batch::{Batch, Limits};
@@ -78,7 +78,7 @@ pub(crate) struct AppendedBatch {
 #[derive(Debug)]
 pub(crate) enum FetchLookup {
     /// The fetch fails with this error.
-    Error(Kafka),
+    Error(ResponseError),
     /// The follower's log diverges from the leader's. Holds the latest epoch that both may share,
     /// and its end offset.
     Diverging(i32, i64),
@@ -208,8 +208,11 @@ impl Replica {
                 }
                 Err(error) => error.0,
             };
-            let stale =
-                [Kafka::InvalidUpdateVersion, Kafka::FencedLeaderEpoch, Kafka::IneligibleReplica];
+            let stale = [
+                ResponseError::InvalidUpdateVersion,
+                ResponseError::FencedLeaderEpoch,
+                ResponseError::IneligibleReplica,
+            ];
             if stale.iter().any(|error| error.code() == code) {
                 // Newer metadata is on its way.
                 return;
@@ -302,7 +305,7 @@ impl Replica {
         thread: &Thread,
         acks: i16,
         batch: Batch,
-    ) -> Result<AppendedBatch, (Kafka, &'static str)> {
+    ) -> Result<AppendedBatch, (ResponseError, &'static str)> {
         // Wait before taking the role lock, so that backpressure on a producer cannot delay a role
         // change.
         self.log.wait_for_capacity().await;
@@ -311,7 +314,7 @@ impl Replica {
             let partition = &self.state.lock().partition;
             partition.check_leader_epoch(-1).map_err(|code| (code, "not_leader"))?;
             if acks < 0 && !partition.has_min_isr() {
-                return Err((Kafka::NotEnoughReplicas, "not_enough_replicas"));
+                return Err((ResponseError::NotEnoughReplicas, "not_enough_replicas"));
             }
             partition.epoch()
         };
@@ -387,15 +390,18 @@ impl Replica {
         &self,
         batch_info: AppendedBatch,
         acks: i16,
-    ) -> Result<(), (Kafka, &'static str)> {
+    ) -> Result<(), (ResponseError, &'static str)> {
         let state = self.state.lock();
         let partition = &state.partition;
         let leads = partition.is_leader() && partition.epoch() == batch_info.epoch;
         if !leads && !self.rules().plants.wait_outlives_epoch {
-            return Err((Kafka::NotLeaderOrFollower, "leads_no_more"));
+            return Err((ResponseError::NotLeaderOrFollower, "leads_no_more"));
         }
         if leads && acks < 0 && !partition.has_min_isr() {
-            return Err((Kafka::NotEnoughReplicasAfterAppend, "not_enough_replicas_after_append"));
+            return Err((
+                ResponseError::NotEnoughReplicasAfterAppend,
+                "not_enough_replicas_after_append",
+            ));
         }
         let (isr, min_isr) = partition.isr_size_and_min();
         self.common.host.emit(Event::Acked {
@@ -428,7 +434,7 @@ impl Replica {
             return FetchLookup::Error(error);
         }
         if follower_id.is_some_and(|follower| !partition.is_followed_by(follower)) {
-            return FetchLookup::Error(Kafka::NotLeaderOrFollower);
+            return FetchLookup::Error(ResponseError::NotLeaderOrFollower);
         }
         let before = match follower_id {
             Some(_) => self.follower_fetch_limit(),
@@ -454,7 +460,7 @@ impl Replica {
             && last_epoch >= 0
             && !self.log.has_epoch_before_base();
         if unverifiable || !(start..=self.log.end()).contains(&offset) {
-            return FetchLookup::Error(Kafka::OffsetOutOfRange);
+            return FetchLookup::Error(ResponseError::OffsetOutOfRange);
         }
         FetchLookup::Records { before, watermark: partition.watermark(), epoch: partition.epoch() }
     }
@@ -473,7 +479,7 @@ impl Replica {
         follower: (i32, i64),
         epoch: i32,
         (start, offset): (i64, i64),
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         let now = self.common.host.now();
         let mut state = self.state.lock();
         state.partition.check_leader_epoch(epoch)?;
@@ -484,7 +490,7 @@ impl Replica {
         // this partition.
         let unchecked = self.rules().plants.registration_unchecked;
         if !unchecked && !self.common.control.metadata().with(is_current) {
-            return Err(Kafka::StaleBrokerEpoch);
+            return Err(ResponseError::StaleBrokerEpoch);
         }
         let effects = state.partition.on_follower_fetch(follower, offset, now)?;
         if state.partition.set_follower_start(id, start) {
@@ -500,12 +506,12 @@ impl Replica {
         &self,
         start: i64,
         deadline: Mono,
-    ) -> Result<i64, Kafka> {
+    ) -> Result<i64, ResponseError> {
         let clock = self.common.host.clock();
         loop {
             let changed = self.log_start_changed.notified();
             let low = self.with_partition(|partition| partition.low_watermark(self.log.start()));
-            let low = low.ok_or(Kafka::NotLeaderOrFollower)?;
+            let low = low.ok_or(ResponseError::NotLeaderOrFollower)?;
             let left = deadline.since(clock.now());
             if low >= start || left.is_zero() {
                 return Ok(low);

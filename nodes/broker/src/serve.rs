@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::{Chunks, Class, Mono, Thread};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use tokio::sync::Notify;
 
@@ -80,13 +80,21 @@ fn is_valid_software_name(name: &str) -> bool {
 
 /// Returns this broker's replica of a partition. The error is retriable, because the client's
 /// metadata may be newer than the broker's.
-fn find_replica(broker: &Broker, topic: &str, partition: i32) -> Result<Arc<Replica>, Kafka> {
+fn find_replica(
+    broker: &Broker,
+    topic: &str,
+    partition: i32,
+) -> Result<Arc<Replica>, ResponseError> {
     if let Some(replica) = broker.replicas.get(topic, partition) {
         return Ok(replica);
     }
     let image = broker.control.metadata().full_image();
     let known = u32::try_from(partition).is_ok_and(|p| image.partition(topic, p).is_some());
-    Err(if known { Kafka::NotLeaderOrFollower } else { Kafka::UnknownTopicOrPartition })
+    Err(if known {
+        ResponseError::NotLeaderOrFollower
+    } else {
+        ResponseError::UnknownTopicOrPartition
+    })
 }
 
 /// Returns the replica of a partition that a client expects this broker to lead. Waits until
@@ -97,7 +105,7 @@ async fn find_leader(
     topic: &str,
     partition: i32,
     deadline: Mono,
-) -> Result<Arc<Replica>, Kafka> {
+) -> Result<Arc<Replica>, ResponseError> {
     let replicas = &broker.replicas;
     let leads = || {
         let replica = replicas.get(topic, partition);
@@ -210,7 +218,7 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Handl
         Kind::OffsetForLeaderEpoch(body) => say!(offsets::epoch_end_offsets(broker, body)),
         Kind::ApiVersions(body) => {
             let valid = version < 3 || is_valid_software_name(&body.client_software_name);
-            let error = if valid { 0 } else { Kafka::InvalidRequest.code() };
+            let error = if valid { 0 } else { ResponseError::InvalidRequest.code() };
             say!(wire::api_versions(error))
         }
         Kind::FindCoordinator(body) => say!(groups::find_coordinator(broker, &body, version)),

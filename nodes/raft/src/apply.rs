@@ -252,22 +252,21 @@ impl Applier {
                 if let Some(written) = &self.snapshot_written {
                     self.wait_for_snapshot(job.group(), written, &mut reports).await;
                 }
-                let report =
-                    match job {
-                        ApplyJob::Entries { group, entries, position, conf, waiters } => match self
-                            .apply_and_respond(group, &entries, (position, conf), waiters)
-                            .await
-                        {
+                let report = match job {
+                    ApplyJob::Entries { group, entries, position, conf, waiters } => match self
+                        .apply_and_respond(group, &entries, (position, conf), waiters)
+                        .await
+                    {
+                        Ok(()) => Input::Applied { group, index: position.index },
+                        Err(error) => Input::Failed(error),
+                    },
+                    ApplyJob::Install { group, position } => {
+                        match self.install(group, position).await {
                             Ok(()) => Input::Applied { group, index: position.index },
                             Err(error) => Input::Failed(error),
-                        },
-                        ApplyJob::Install { group, position } => {
-                            match self.install(group, position).await {
-                                Ok(()) => Input::Applied { group, index: position.index },
-                                Err(error) => Input::Failed(error),
-                            }
                         }
-                    };
+                    }
+                };
                 let fatal = matches!(report, Input::Failed(_));
                 reports.push(report);
                 if fatal {

@@ -61,7 +61,7 @@ impl DeletedStaysDeleted {
                         place,
                         format!(
                             "deleted records before offset {start}, but the high watermark is only \
-                         {watermark}"
+                             {watermark}"
                         ),
                     );
                 }
@@ -83,7 +83,7 @@ impl DeletedStaysDeleted {
                         place,
                         format!(
                             "reopened its log at start offset {start}, but had deleted records \
-                         before {previous}"
+                             before {previous}"
                         ),
                     );
                 }

@@ -332,7 +332,7 @@ mod tests {
         assert!(
             text.ends_with(
                 "n3 to the ISR although it is durable only before offset 5; the high watermark had \
-             reached 6"
+                 reached 6"
             ),
             "{text}"
         );

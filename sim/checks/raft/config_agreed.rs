@@ -92,7 +92,7 @@ impl ConfigAgreed {
         }
         let text = format!(
             "{name} uses a configuration{of} at index {index} that cannot follow the \
-                 previous one"
+             previous one"
         );
         Err(Finding::at(host, text))
     }

@@ -102,7 +102,7 @@ impl LogMatching {
                 let group = of_group(group);
                 let text = format!(
                     "the logs of {a} and {b} differ up to index {index}, although both \
-                         entries have term {term}{group}"
+                     entries have term {term}{group}"
                 );
                 Err(Finding { hosts: vec![known.host, entry.host], text })
             }

@@ -185,7 +185,7 @@ impl RawOp<'_> {
     }
 
     /// Builds the operation from its interpreted action.
-    fn to_op<A>(&self, action: A) -> Op<A> {
+    fn as_op<A>(&self, action: A) -> Op<A> {
         let id = self.id.clone();
         let client = self.client.clone();
         Op { id, client, action, call: self.call, ret: self.ret, status: self.status }
@@ -259,7 +259,7 @@ impl Reader {
             let init = self.init(init, key)?;
             let empty = || Part { key: key.map(str::to_string), init, ops: Vec::new() };
             let part = parts.entry(key).or_insert_with(empty);
-            part.ops.push(op.to_op(action));
+            part.ops.push(op.as_op(action));
         }
         if parts.is_empty() {
             self.init(init, None)?;
@@ -377,7 +377,7 @@ impl Reader {
             }
             other => return self.unknown(other),
         };
-        Ok(op.to_op(action))
+        Ok(op.as_op(action))
     }
 }
 

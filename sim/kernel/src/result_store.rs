@@ -150,7 +150,7 @@ pub fn lock(dir: &Path) -> Result<File, Error> {
         Err(TryLockError::WouldBlock) => {
             let text = format!(
                 "{}: another process is writing to this directory; choose another one with \
-                     --out",
+                 --out",
                 dir.display()
             );
             Err(Error::new(exit::IO, text))

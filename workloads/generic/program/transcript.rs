@@ -101,7 +101,7 @@ impl Transcript {
         let Some((pending, invoked_in)) = self.open.remove(&process) else {
             return Err(
                 "this process has no open operation; print a line with \"type\": \"invoke\" \
-                        and the same `process` before each request"
+                 and the same `process` before each request"
                     .to_string(),
             );
         };

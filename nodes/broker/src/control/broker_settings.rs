@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::settings::Settings;
 use host::unit::Size;
 
-use super::settings::KNOWN;
+use super::settings::TOPIC_SETTINGS;
 use crate::config::Own;
 
 /// The type of a config value, numbered as in DescribeConfigs.
@@ -113,7 +113,7 @@ pub(crate) fn all(config: &Own) -> Vec<BrokerSetting> {
         "socket.request.max.bytes" request_max;
         "unclean.leader.election.enable" unclean_election;
     };
-    all.extend(KNOWN.iter().map(|spec| BrokerSetting {
+    all.extend(TOPIC_SETTINGS.iter().map(|spec| BrokerSetting {
         name: spec.broker_name,
         config_type: ConfigType::for_max(spec.max),
         value: (spec.broker_value)(config).to_string(),

@@ -90,7 +90,7 @@ coded! {
 
 coded! {
     /// The result of applying a command, returned to the proposer.
-    Answer {
+    CommandResult {
         /// The command succeeded. `changed` is false if the state was already as requested.
         1 Done { changed: bool }
         /// The broker is registered with this broker epoch.
@@ -191,13 +191,13 @@ mod tests {
                     isr,
                 },
                 b"\x05\x09\0\0\0\0\0\0\0\x05\0\0\0\x03\0\0\0\0\0\0\0\0\x01\0\0\xff\xff\xff\x7f\0\x01\0\0\
-                  \x40\0\0\0\x02\0\0\0"
+                 \x40\0\0\0\x02\0\0\0"
                     .to_vec(),
             ),
             (
                 Command::Watermarks { ends },
                 b"\x06\x09\0\0\0\0\0\0\0\x05\0\0\0\x01\x02\0\0\0\0\0\0\
-                  \xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\0\0\0"
+                 \xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\0\0\0"
                     .to_vec(),
             ),
             (
@@ -228,20 +228,20 @@ mod tests {
         ]
     }
 
-    fn answers() -> [(Answer, &'static [u8]); 6] {
+    fn answers() -> [(CommandResult, &'static [u8]); 6] {
         let leader = 2;
         let leader_epoch = 3;
         let partition_epoch = 4;
         [
-            (Answer::Done { changed: true }, b"\x01\x01"),
-            (Answer::Registered { epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
-            (Answer::Created { topic: u64::MAX }, b"\x03\xff\xff\xff\xff\xff\xff\xff\xff"),
+            (CommandResult::Done { changed: true }, b"\x01\x01"),
+            (CommandResult::Registered { epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
+            (CommandResult::Created { topic: u64::MAX }, b"\x03\xff\xff\xff\xff\xff\xff\xff\xff"),
             (
-                Answer::Altered { leader, leader_epoch, partition_epoch, isr: vec![2, 1] },
+                CommandResult::Altered { leader, leader_epoch, partition_epoch, isr: vec![2, 1] },
                 b"\x04\x02\0\0\0\x03\0\0\0\x04\0\0\0\x02\0\0\0\x01\0\0\0",
             ),
-            (Answer::Ids { first: 1000 }, b"\x05\xe8\x03\0\0\0\0\0\0"),
-            (Answer::Refused { code: -1 }, b"\x06\xff\xff\xff\xff"),
+            (CommandResult::Ids { first: 1000 }, b"\x05\xe8\x03\0\0\0\0\0\0"),
+            (CommandResult::Refused { code: -1 }, b"\x06\xff\xff\xff\xff"),
         ]
     }
 
@@ -254,7 +254,7 @@ mod tests {
         }
         for (answer, bytes) in answers() {
             assert_eq!(answer.encode(), bytes, "{answer:?}");
-            assert_eq!(Answer::decode(bytes), Some(answer));
+            assert_eq!(CommandResult::decode(bytes), Some(answer));
         }
     }
 
@@ -276,7 +276,7 @@ mod tests {
             }
             let mut bytes = [answers()[which.index(6)].1, &more].concat();
             change(&mut bytes);
-            if let Some(answer) = Answer::decode(&bytes) {
+            if let Some(answer) = CommandResult::decode(&bytes) {
                 prop_assert_eq!(answer.encode(), bytes);
             }
         }

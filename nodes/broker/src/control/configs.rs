@@ -27,11 +27,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
 use super::broker_settings::{self, ConfigType};
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::image::Image;
 use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::error_code;
-use super::settings::{self, ConfigOp, FIXED_SETTINGS, KNOWN, MAX_CHANGES, Settings};
+use super::settings::{self, ConfigOp, FIXED_SETTINGS, MAX_CHANGES, Settings, TOPIC_SETTINGS};
 
 /// Kafka's resource types.
 const TOPIC: i8 = 2;
@@ -145,7 +145,7 @@ impl Control {
 
     fn topic_entries(&self, settings: &Settings) -> Vec<Entry> {
         let default_config = crate::Own::default();
-        let spec = KNOWN.iter().map(|spec| {
+        let spec = TOPIC_SETTINGS.iter().map(|spec| {
             let configured = (spec.broker_value)(&self.config);
             let default = (spec.broker_value)(&default_config);
             let mut sources = Vec::new();
@@ -201,7 +201,7 @@ impl Control {
             };
             let is_omitted =
                 |name: &&str| !resource.configs.iter().any(|config| *config.name == **name);
-            let others = KNOWN.iter().map(|spec| spec.name).filter(is_omitted);
+            let others = TOPIC_SETTINGS.iter().map(|spec| spec.name).filter(is_omitted);
             let mut configs: Vec<_> = others
                 .map(|name| config_op(StrBytes::from_static_str(name), RESET, None))
                 .collect();
@@ -300,7 +300,7 @@ impl Control {
             return Ok(());
         }
         match self.propose(&Command::Configure { topic, changes }).await {
-            Answer::Done { .. } => Ok(()),
+            CommandResult::Done { .. } => Ok(()),
             other => {
                 let error = ResponseError::try_from_code(error_code(&other));
                 let error = error.unwrap_or(ResponseError::UnknownServerError);

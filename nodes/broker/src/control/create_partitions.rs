@@ -11,7 +11,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::image::Image;
 use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::error_code;
@@ -119,7 +119,7 @@ impl Control {
             return Ok(());
         }
         match self.propose(&Command::Extend { topic: existing.id, hosts, partitions }).await {
-            Answer::Done { .. } => Ok(()),
+            CommandResult::Done { .. } => Ok(()),
             other => Err((error_code(&other), explain(error_code(&other)))),
         }
     }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::image::{Image, rejected};
 use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::error_code;
@@ -72,7 +72,8 @@ impl Control {
                 Some(topic) => self.propose(&Command::Delete { topic }).await,
                 None => rejected(ResponseError::UnknownTopicOrPartition),
             };
-            let code = if let Answer::Done { .. } = outcome { 0 } else { error_code(&outcome) };
+            let code =
+                if let CommandResult::Done { .. } = outcome { 0 } else { error_code(&outcome) };
             out.responses.push(result(name, code));
         }
         out

@@ -7,13 +7,13 @@
 //! Not supported: electing the eligible replica with the longest log.
 
 use super::image::{Image, PartitionState, Topic};
-use super::settings::KNOWN;
+use super::settings::TOPIC_SETTINGS;
 
 impl Image {
     /// Returns the minimum ISR size for the topic's high watermark to advance, or 0 if eligible
     /// replicas are not tracked.
     pub(super) fn strict_min_isr_of(&self, topic: &Topic) -> usize {
-        let topic_override = KNOWN.iter().find(|spec| spec.name == "min.insync.replicas");
+        let topic_override = TOPIC_SETTINGS.iter().find(|spec| spec.name == "min.insync.replicas");
         let topic_override = topic_override.and_then(|spec| spec.override_in(&topic.settings));
         match self.strict_min_isr {
             0 => 0,

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Mono, Mutex};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::{Control, METADATA_GROUP};
 use crate::groups::entry::Entry;
 use crate::groups::store::GroupStore;
@@ -67,24 +67,24 @@ impl Control {
 
     /// Waits until this broker has applied everything that was acknowledged anywhere before the
     /// call. Fails unless this broker is the controller.
-    pub(crate) async fn read_barrier(&self) -> Result<(), Kafka> {
+    pub(crate) async fn read_barrier(&self) -> Result<(), ResponseError> {
         let read = self.raft().read(METADATA_GROUP);
         match self.host.clock().within(self.request_timeout(), read).await {
             Some(Ok(())) => Ok(()),
-            Some(Err(_)) => Err(Kafka::NotCoordinator),
-            None => Err(Kafka::CoordinatorNotAvailable),
+            Some(Err(_)) => Err(ResponseError::NotCoordinator),
+            None => Err(ResponseError::CoordinatorNotAvailable),
         }
     }
 
     /// Appends a group entry to the metadata log. An error means either that the group store
     /// rejected the entry or that the outcome is unknown.
-    pub(crate) async fn append_group_entry(&self, entry: &Entry) -> Result<(), Kafka> {
+    pub(crate) async fn append_group_entry(&self, entry: &Entry) -> Result<(), ResponseError> {
         let bytes: Bytes = entry.encode().into();
         let command = Command::Group { kind: bytes[0] };
         match self.propose_with_payload(&command, bytes).await {
-            Answer::Refused { code } => Err(match Kafka::try_from_code(code) {
-                Some(Kafka::NotController) | None => Kafka::NotCoordinator,
-                Some(Kafka::RequestTimedOut) => Kafka::CoordinatorNotAvailable,
+            CommandResult::Refused { code } => Err(match ResponseError::try_from_code(code) {
+                Some(ResponseError::NotController) | None => ResponseError::NotCoordinator,
+                Some(ResponseError::RequestTimedOut) => ResponseError::CoordinatorNotAvailable,
                 Some(why) => why,
             }),
             _ => Ok(()),

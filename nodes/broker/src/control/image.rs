@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::command::{Answer, Command, ElectionPolicy, MAX_V1_PARTITIONS};
+use super::command::{Command, CommandResult, ElectionPolicy, MAX_V1_PARTITIONS};
 use super::settings::Settings;
 use crate::place::PartitionId;
 
@@ -112,8 +112,8 @@ pub(crate) enum Change {
     Structure,
 }
 
-pub(super) fn rejected(error: ResponseError) -> Answer {
-    Answer::Refused { code: error.code() }
+pub(super) fn rejected(error: ResponseError) -> CommandResult {
+    CommandResult::Refused { code: error.code() }
 }
 
 fn mix(numbers: impl IntoIterator<Item = u64>) -> u64 {
@@ -244,7 +244,10 @@ impl Image {
     }
 
     /// Removes and returns the topic with the given id.
-    pub(super) fn take_topic(&mut self, topic: u64) -> Result<(Arc<str>, Arc<Topic>), Answer> {
+    pub(super) fn take_topic(
+        &mut self,
+        topic: u64,
+    ) -> Result<(Arc<str>, Arc<Topic>), CommandResult> {
         let removed = self.names.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
         let unknown = || rejected(ResponseError::UnknownTopicOrPartition);
         let (name, topic) = removed.ok_or_else(unknown)?;
@@ -298,7 +301,7 @@ impl Image {
 
     /// Applies the command of the log entry at `index`. The same image, index and command always
     /// produce the same image and result.
-    pub(crate) fn apply(&mut self, index: u64, command: &Command) -> (Answer, Change) {
+    pub(crate) fn apply(&mut self, index: u64, command: &Command) -> (CommandResult, Change) {
         self.applied = index;
         let outcome = match command {
             Command::Register {
@@ -341,7 +344,7 @@ impl Image {
                     (!state.eligible.is_empty())
                         .then(|| PartitionState { eligible, ..state.clone() })
                 });
-                Ok(Answer::Done { changed: true })
+                Ok(CommandResult::Done { changed: true })
             }
             Command::Alter { .. } => self.alter_isr(command),
             // Group entries are applied to the group store instead.
@@ -354,10 +357,12 @@ impl Image {
         };
         let outcome = outcome.unwrap_or_else(|rejection| rejection);
         let change = match outcome {
-            Answer::Refused { code } if code == ResponseError::IneligibleReplica.code() => {
+            CommandResult::Refused { code } if code == ResponseError::IneligibleReplica.code() => {
                 Change::Structure
             }
-            Answer::Done { changed: false } | Answer::Refused { .. } => Change::Nothing,
+            CommandResult::Done { changed: false } | CommandResult::Refused { .. } => {
+                Change::Nothing
+            }
             _ => Change::Structure,
         };
         (outcome, change)
@@ -372,9 +377,9 @@ impl Image {
         (id, incarnation): (i32, u128),
         election: ElectionPolicy,
         (keep_epoch, disk_empty): (bool, bool),
-    ) -> Answer {
+    ) -> CommandResult {
         if let Some(registered) = self.brokers.get(&id).filter(|b| b.incarnation == incarnation) {
-            return Answer::Registered { epoch: registered.epoch };
+            return CommandResult::Registered { epoch: registered.epoch };
         }
         let epoch = index as i64;
         self.set_broker(id, Broker { epoch, fenced: false, incarnation, changed_at: index });
@@ -400,11 +405,11 @@ impl Image {
             }
             (new != *state).then_some(new)
         });
-        Answer::Registered { epoch }
+        CommandResult::Registered { epoch }
     }
 
     /// Returns the broker's registration, or an error if `epoch` is not its current broker epoch.
-    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&Broker, Answer> {
+    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&Broker, CommandResult> {
         let registered = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
         registered.ok_or_else(|| rejected(ResponseError::StaleBrokerEpoch))
     }
@@ -416,10 +421,10 @@ impl Image {
         index: u64,
         (id, epoch): (i32, i64),
         fenced: bool,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), CommandResult> {
         let registered = self.registered_broker(id, epoch)?;
         if registered.fenced == fenced {
-            return Err(Answer::Done { changed: false });
+            return Err(CommandResult::Done { changed: false });
         }
         let broker = Broker { fenced, changed_at: index, ..registered.clone() };
         self.set_broker(id, broker);
@@ -431,7 +436,7 @@ impl Image {
         index: u64,
         (id, epoch): (i32, i64),
         election: ElectionPolicy,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         self.set_fenced(index, (id, epoch), true)?;
         self.update_all_partitions(|(image, min_isr), state| {
             let leaves_isr = state.isr.len() > 1 && state.isr.contains(&id);
@@ -450,7 +455,7 @@ impl Image {
             }
             Some(new)
         });
-        Ok(Answer::Done { changed: true })
+        Ok(CommandResult::Done { changed: true })
     }
 
     fn unfence(
@@ -458,7 +463,7 @@ impl Image {
         index: u64,
         broker: (i32, i64),
         election: ElectionPolicy,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         self.set_fenced(index, broker, false)?;
         self.update_all_partitions(|(image, _), state| {
             if state.leader >= 0 {
@@ -469,10 +474,10 @@ impl Image {
             new.set_leader(next);
             Some(new)
         });
-        Ok(Answer::Done { changed: true })
+        Ok(CommandResult::Done { changed: true })
     }
 
-    fn alter_isr(&mut self, command: &Command) -> Result<Answer, Answer> {
+    fn alter_isr(&mut self, command: &Command) -> Result<CommandResult, CommandResult> {
         let Command::Alter {
             topic,
             partition,
@@ -523,11 +528,11 @@ impl Image {
         }
         let state = self.partition(&name, *partition).ok_or_else(unknown)?;
         let PartitionState { leader, leader_epoch, partition_epoch, .. } = *state;
-        Ok(Answer::Altered { leader, leader_epoch, partition_epoch, isr: state.isr.clone() })
+        Ok(CommandResult::Altered { leader, leader_epoch, partition_epoch, isr: state.isr.clone() })
     }
 
     /// Raises the high watermarks of the given partitions, skipping unknown ones.
-    fn raise_watermarks(&mut self, watermarks: &[(u64, u32, i64)]) -> (Answer, Change) {
+    fn raise_watermarks(&mut self, watermarks: &[(u64, u32, i64)]) -> (CommandResult, Change) {
         let mut changed = false;
         for (topic, partition, end) in watermarks {
             let Some(name) = self.names.get(topic).cloned() else { continue };
@@ -537,7 +542,7 @@ impl Image {
             }
         }
         let change = if changed { Change::Watermark } else { Change::Nothing };
-        (Answer::Done { changed }, change)
+        (CommandResult::Done { changed }, change)
     }
 
     fn allocate_producer_ids(
@@ -545,11 +550,11 @@ impl Image {
         (id, epoch): (i32, i64),
         count: u32,
         from_zero: bool,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         self.registered_broker(id, epoch)?;
         let first = if from_zero { 0 } else { self.next_producer };
         let next = first.checked_add(i64::from(count));
         self.next_producer = next.ok_or_else(|| rejected(ResponseError::UnknownServerError))?;
-        Ok(Answer::Ids { first })
+        Ok(CommandResult::Ids { first })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
-use super::command::{Answer, Command, ElectionPolicy};
+use super::command::{Command, CommandResult, ElectionPolicy};
 use super::encoding;
 use super::image::{Image, PartitionState, rejected};
 use super::settings::Settings;
@@ -157,12 +157,12 @@ proptest! {
             let count = image.topics.values().map(|topic| topic.partitions.len() as u32).sum();
             prop_assert_eq!(image.partition_count(), count);
             let ineligible = ResponseError::IneligibleReplica.code();
-            if matches!(outcome, Answer::Refused { code } if code != ineligible) {
+            if matches!(outcome, CommandResult::Refused { code } if code != ineligible) {
                 let mut same = before;
                 same.applied = index;
                 prop_assert_eq!(&image, &same, "a rejected command changes nothing");
             }
-            if let (Answer::Ids { first }, Command::Ids { count, .. }) = (&outcome, &command) {
+            if let (CommandResult::Ids { first }, Command::Ids { count, .. }) = (&outcome, &command) {
                 allocated.push(*first..*first + i64::from(*count));
             }
             log.push((index, command, outcome));
@@ -212,7 +212,7 @@ pub(super) fn cluster() -> Image {
     }
     let name: Arc<str> = "t".into();
     let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name };
-    assert_eq!(image.apply(4, &create).0, Answer::Created { topic: 4 });
+    assert_eq!(image.apply(4, &create).0, CommandResult::Created { topic: 4 });
     image
 }
 
@@ -255,11 +255,14 @@ fn recreated_topic_gets_new_id_and_leader_epoch() {
     assert_eq!(state(&image).1, 1);
     let before_delete = image.clone();
     let unknown_topic = rejected(ResponseError::UnknownTopicOrPartition);
-    assert_eq!(image.apply(6, &Command::Delete { topic: 4 }).0, Answer::Done { changed: true });
+    assert_eq!(
+        image.apply(6, &Command::Delete { topic: 4 }).0,
+        CommandResult::Done { changed: true }
+    );
     assert_eq!(image.apply(7, &Command::Delete { topic: 4 }).0, unknown_topic);
     assert!(image.topics.is_empty() && image.partition_count() == 0);
     let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name: "t".into() };
-    assert_eq!(image.apply(8, &create).0, Answer::Created { topic: 8 });
+    assert_eq!(image.apply(8, &create).0, CommandResult::Created { topic: 8 });
     assert_eq!(
         state(&image),
         (2, 2, vec![2, 3], false),
@@ -287,7 +290,7 @@ fn topic_grows_but_never_shrinks() {
     };
     let invalid = rejected(ResponseError::InvalidPartitions);
     assert_eq!([extend(5, 0), extend(6, 1), extend(7, 1001)], [(); 3].map(|()| invalid.clone()));
-    assert_eq!(extend(8, 4), Answer::Done { changed: true });
+    assert_eq!(extend(8, 4), CommandResult::Done { changed: true });
     let leaders: Vec<i32> = image.topics["t"].partitions.iter().map(|s| s.leader).collect();
     assert_eq!(leaders, [1, 2, 3, 1], "round-robin placement continues");
     assert!(image.topics["t"].partitions.iter().all(|state| state.replicas.len() == 3));
@@ -323,7 +326,7 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
 fn restarted_leader_gets_new_epoch_or_is_replaced() {
     let mut image = cluster();
     let (answer, _) = image.apply(5, &boot(1, 9, ElectionPolicy::Clean));
-    assert_eq!(answer, Answer::Registered { epoch: 5 });
+    assert_eq!(answer, CommandResult::Registered { epoch: 5 });
     assert_eq!(state(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
     same.applied = 6;
@@ -389,7 +392,7 @@ fn injected_election_bug_picks_out_of_sync_replica() {
 #[test]
 fn isr_change_requires_current_epochs() {
     let mut image = cluster();
-    let accepted = |isr: &[i32], partition_epoch| Answer::Altered {
+    let accepted = |isr: &[i32], partition_epoch| CommandResult::Altered {
         leader: 1,
         leader_epoch: 0,
         partition_epoch,
@@ -492,7 +495,7 @@ fn producer_ids_are_reused_only_with_injected_bug() {
     let mut ids = |index, afresh| {
         image.apply(index, &Command::Ids { broker: 1, epoch: 1, count: 1000, afresh }).0
     };
-    assert_eq!(ids(5, false), Answer::Ids { first: 0 });
-    assert_eq!(ids(6, false), Answer::Ids { first: 1000 });
-    assert_eq!(ids(7, true), Answer::Ids { first: 0 });
+    assert_eq!(ids(5, false), CommandResult::Ids { first: 0 });
+    assert_eq!(ids(6, false), CommandResult::Ids { first: 1000 });
+    assert_eq!(ids(7, true), CommandResult::Ids { first: 0 });
 }

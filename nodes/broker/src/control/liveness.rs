@@ -13,7 +13,7 @@ use std::time::Duration;
 use host::Mono;
 
 use super::Control;
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::groups::IdleTimer;
 use super::image::Image;
 use crate::event::BrokerEvent;
@@ -101,17 +101,17 @@ pub(super) async fn monitor(control: Control) {
 impl Control {
     /// Fences a broker. The event is emitted first, because the proposal's outcome may never be
     /// known.
-    pub(super) async fn fence(&self, broker: i32, epoch: i64) -> Answer {
+    pub(super) async fn fence(&self, broker: i32, epoch: i64) -> CommandResult {
         let election = self.election_policy();
         self.host.emit(BrokerEvent::Fenced { broker });
         self.propose(&Command::Fence { broker, epoch, election }).await
     }
 
     /// Unfences a broker.
-    pub(super) async fn unfence(&self, broker: i32, epoch: i64) -> Answer {
+    pub(super) async fn unfence(&self, broker: i32, epoch: i64) -> CommandResult {
         let election = self.election_policy();
         let outcome = self.propose(&Command::Unfence { broker, epoch, election }).await;
-        if outcome == (Answer::Done { changed: true }) {
+        if outcome == (CommandResult::Done { changed: true }) {
             self.host.emit(BrokerEvent::Unfenced { broker });
         }
         outcome

@@ -20,7 +20,7 @@ use host::Mutex;
 
 use tokio::sync::Notify;
 
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::image::{Change, Image, Topic};
 use crate::place::PartitionId;
 
@@ -135,7 +135,7 @@ impl Metadata {
     }
 
     /// Applies the command of the log entry at `index`.
-    pub(super) fn apply(&self, index: u64, command: &Command) -> Answer {
+    pub(super) fn apply(&self, index: u64, command: &Command) -> CommandResult {
         let mut state = self.shared.state.lock();
         let (outcome, change) = state.image.apply(index, command);
         if let (Command::Delete { .. }, State { image, local_watermarks, .. }) =
@@ -201,7 +201,7 @@ mod tests {
         (1..=3).for_each(|broker| boot(metadata, broker as u64, broker));
         let name: Arc<str> = "t".into();
         let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
-        assert_eq!(metadata.apply(4, &create), Answer::Created { topic: 4 });
+        assert_eq!(metadata.apply(4, &create), CommandResult::Created { topic: 4 });
     }
 
     #[test]

@@ -64,7 +64,7 @@ pub(crate) use metadata::Metadata;
 pub(crate) use peers::{ControllerRequest, ControllerResponse, ControllerResponseFuture, Peers};
 pub(crate) use settings::Settings;
 
-use command::{Answer, Command, ElectionPolicy};
+use command::{Command, CommandResult, ElectionPolicy};
 use groups::SharedGroupStore;
 use image::rejected;
 use liveness::Sessions;
@@ -212,15 +212,15 @@ impl Inner {
     }
 
     /// Proposes a command to the metadata Raft group and returns its result.
-    async fn propose(&self, command: &Command) -> Answer {
+    async fn propose(&self, command: &Command) -> CommandResult {
         self.propose_with_payload(command, Bytes::new()).await
     }
 
     /// Like `propose`, but attaches a payload to the command.
-    async fn propose_with_payload(&self, command: &Command, payload: Bytes) -> Answer {
+    async fn propose_with_payload(&self, command: &Command, payload: Bytes) -> CommandResult {
         let outcome = self.raft.propose(METADATA_GROUP, &command.encode(), payload);
         match self.host.clock().within(self.request_timeout(), outcome).await {
-            Some(Ok(applied)) => Answer::decode(&applied.reply)
+            Some(Ok(applied)) => CommandResult::decode(&applied.reply)
                 .unwrap_or_else(|| rejected(ResponseError::UnknownServerError)),
             // The command was definitely not applied, so it can be retried on the new leader.
             Some(Err(ProposeError::NotLeader { .. } | ProposeError::Dropped)) => {

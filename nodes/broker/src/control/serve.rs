@@ -16,15 +16,15 @@ use kafka_protocol::messages::{
 };
 
 use super::Control;
-use super::command::{Answer, Command, MAX_WATERMARKS};
+use super::command::{Command, CommandResult, MAX_WATERMARKS};
 use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
 use super::producers::ID_BLOCK_SIZE;
 use crate::config::UncleanStop;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
-pub(super) fn error_code(outcome: &Answer) -> i16 {
+pub(super) fn error_code(outcome: &CommandResult) -> i16 {
     match outcome {
-        Answer::Refused { code } => *code,
+        CommandResult::Refused { code } => *code,
         _ => ResponseError::UnknownServerError.code(),
     }
 }
@@ -81,7 +81,7 @@ impl Control {
         };
         if self.metadata.with(|image| image.strict_min_isr != needs) {
             match self.propose(&Command::Distrust { needs }).await {
-                Answer::Done { .. } => {}
+                CommandResult::Done { .. } => {}
                 other => return out.with_error_code(error_code(&other)),
             }
         }
@@ -93,7 +93,7 @@ impl Control {
             empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
         };
         match self.propose(&command).await {
-            Answer::Registered { epoch } => {
+            CommandResult::Registered { epoch } => {
                 self.sessions.lock().record_heartbeat(broker, self.host.now());
                 out.with_broker_epoch(epoch)
             }
@@ -117,7 +117,7 @@ impl Control {
         self.sessions.lock().record_heartbeat(id, self.host.now());
         if request.want_shut_down {
             return match self.fence(id, epoch).await {
-                Answer::Done { .. } => out.with_should_shut_down(true),
+                CommandResult::Done { .. } => out.with_should_shut_down(true),
                 other => out.with_error_code(error_code(&other)),
             };
         }
@@ -125,7 +125,7 @@ impl Control {
         let out = out.with_is_caught_up(caught_up);
         if broker.fenced && caught_up && !request.want_fence {
             return match self.unfence(id, epoch).await {
-                Answer::Done { .. } => out.with_is_fenced(false),
+                CommandResult::Done { .. } => out.with_is_fenced(false),
                 other => out.with_error_code(error_code(&other)),
             };
         }
@@ -181,7 +181,7 @@ impl Control {
         }
         for ends in ends.chunks(MAX_WATERMARKS) {
             match self.propose(&Command::Watermarks { ends: ends.to_vec() }).await {
-                Answer::Done { .. } => {}
+                CommandResult::Done { .. } => {}
                 other => return error_code(&other),
             }
         }
@@ -214,7 +214,7 @@ impl Control {
             isr: wish.new_isr.iter().take(self.members.all.len()).map(|b| b.0).collect(),
         };
         match self.propose(&command).await {
-            Answer::Altered { leader, leader_epoch, partition_epoch, isr } => out
+            CommandResult::Altered { leader, leader_epoch, partition_epoch, isr } => out
                 .with_leader_id(leader.into())
                 .with_leader_epoch(leader_epoch)
                 .with_partition_epoch(partition_epoch)
@@ -239,7 +239,7 @@ impl Control {
         let afresh = self.bugs.producer_id_reused && is_controller && is_first_allocation;
         let command = Command::Ids { broker, epoch, count: ID_BLOCK_SIZE, afresh };
         match self.propose(&command).await {
-            Answer::Ids { first } => {
+            CommandResult::Ids { first } => {
                 out.with_producer_id_start(first.into()).with_producer_id_len(ID_BLOCK_SIZE as i32)
             }
             other => out.with_error_code(error_code(&other)),

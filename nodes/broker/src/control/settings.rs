@@ -38,7 +38,7 @@ pub(crate) struct SettingSpec {
 macro_rules! known {
     ($($doc:literal $key:literal $name:literal $broker:literal $min:tt..$max:tt $value:expr;)+) => {
         /// All settings that a topic can override, sorted by name.
-        pub(crate) static KNOWN: &[SettingSpec] = &[$(SettingSpec {
+        pub(crate) static TOPIC_SETTINGS: &[SettingSpec] = &[$(SettingSpec {
             key: $key,
             name: $name,
             broker_name: $broker,
@@ -128,7 +128,7 @@ impl Settings {
     /// Returns the topic's override for the setting `name`, or else the broker's value from
     /// `config`.
     pub(crate) fn effective_value(&self, name: &str, config: &Own) -> i64 {
-        let spec = KNOWN.iter().find(|spec| spec.name == name);
+        let spec = TOPIC_SETTINGS.iter().find(|spec| spec.name == name);
         spec.map_or(UNLIMITED, |spec| {
             spec.override_in(self).unwrap_or_else(|| (spec.broker_value)(config))
         })
@@ -199,7 +199,7 @@ pub(crate) fn parse_change(
     op: ConfigOp<'_>,
     config: &Own,
 ) -> Result<Option<Change>, String> {
-    if let Some(spec) = KNOWN.iter().find(|spec| spec.name == name) {
+    if let Some(spec) = TOPIC_SETTINGS.iter().find(|spec| spec.name == name) {
         return match op {
             ConfigOp::Set(text) => {
                 spec.parse(text).map(|value| Some((spec.key, true, value as u64)))

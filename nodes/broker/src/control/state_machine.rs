@@ -11,7 +11,7 @@ use host::{Chunks, Thread, Work};
 use raft_driver::rope::Reader;
 use raft_driver::{Image as Snapshot, Settling, StateMachine, foreign};
 
-use super::command::{Answer, Command};
+use super::command::{Command, CommandResult};
 use super::encoding;
 use super::groups::SharedGroupStore;
 use super::image::{Image, rejected};
@@ -43,7 +43,7 @@ impl MetadataStateMachine {
     }
 
     /// Applies an encoded consumer group entry.
-    fn apply_group_entry(&self, payload: &[u8]) -> Answer {
+    fn apply_group_entry(&self, payload: &[u8]) -> CommandResult {
         let Some(mut entry) = Entry::decode(payload) else {
             return rejected(ResponseError::InvalidRequest);
         };
@@ -53,13 +53,13 @@ impl MetadataStateMachine {
             self.metadata.with(|image| offsets.0.retain(|offset| exists(image, &offset.topic)));
         }
         match self.group_store.with_mut(|store| store.apply(&entry, self.bugs)) {
-            Ok(()) => Answer::Done { changed: true },
+            Ok(()) => CommandResult::Done { changed: true },
             Err(why) => rejected(why),
         }
     }
 
     /// Deletes a topic and all committed offsets for it.
-    fn delete_topic(&self, index: u64, topic: u64) -> Answer {
+    fn delete_topic(&self, index: u64, topic: u64) -> CommandResult {
         let name = self.metadata.with(|image| image.topic_name(topic).cloned());
         let outcome = self.metadata.apply(index, &Command::Delete { topic });
         if let Some(name) = name {

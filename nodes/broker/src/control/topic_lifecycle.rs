@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::command::{Answer, MAX_HOSTS};
+use super::command::{CommandResult, MAX_HOSTS};
 use super::image::{Image, PartitionState, Topic, rejected};
 use super::settings::{self, Settings};
 use super::topics::{MAX_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
@@ -79,22 +79,22 @@ impl Image {
         hosts: u8,
         (partitions, replication): (u32, u8),
         settings: Settings,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         self.check_create(name, hosts, (partitions, replication)).map_err(rejected)?;
         let partitions = self.place_partitions(partitions, hosts, usize::from(replication));
         let id = index;
         let first_epoch = self.first_epoch;
         self.add_topic(name.clone(), Topic { id, first_epoch, settings, partitions });
-        Ok(Answer::Created { topic: index })
+        Ok(CommandResult::Created { topic: index })
     }
 
     /// Deletes a topic. Partitions created later start at a leader epoch above any that this topic
     /// used.
-    pub(super) fn delete(&mut self, topic: u64) -> Result<Answer, Answer> {
+    pub(super) fn delete(&mut self, topic: u64) -> Result<CommandResult, CommandResult> {
         let (_, deleted) = self.take_topic(topic)?;
         let last = deleted.partitions.iter().map(|state| state.leader_epoch).max().unwrap_or(0);
         self.first_epoch = self.first_epoch.max(last).saturating_add(1);
-        Ok(Answer::Done { changed: true })
+        Ok(CommandResult::Done { changed: true })
     }
 
     /// Checks that `topic` can grow to `partitions` partitions.
@@ -117,7 +117,7 @@ impl Image {
         topic: u64,
         hosts: u8,
         partitions: u32,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         let existing = self.topic_name(topic).and_then(|name| self.topics.get(name));
         let existing = existing.ok_or_else(|| rejected(ResponseError::UnknownTopicOrPartition))?;
         self.check_extend(existing, hosts, partitions).map_err(rejected)?;
@@ -128,14 +128,14 @@ impl Image {
             replication,
         );
         self.change_topic(topic, |existing| existing.partitions.extend(new))?;
-        Ok(Answer::Done { changed: true })
+        Ok(CommandResult::Done { changed: true })
     }
 
     pub(super) fn configure(
         &mut self,
         topic: u64,
         changes: &[settings::Change],
-    ) -> Result<Answer, Answer> {
+    ) -> Result<CommandResult, CommandResult> {
         let changed = self.change_topic(topic, |existing| {
             let before = existing.settings.clone();
             existing.settings.apply(changes);
@@ -148,14 +148,14 @@ impl Image {
             );
             existing.settings != before
         })?;
-        Ok(Answer::Done { changed })
+        Ok(CommandResult::Done { changed })
     }
 
     fn change_topic<T>(
         &mut self,
         topic: u64,
         change: impl FnOnce(&mut Topic) -> T,
-    ) -> Result<T, Answer> {
+    ) -> Result<T, CommandResult> {
         let (name, mut existing) = self.take_topic(topic)?;
         let result = change(Arc::make_mut(&mut existing));
         self.add_topic(name, existing);

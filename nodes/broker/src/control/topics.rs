@@ -28,7 +28,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::Control;
-use super::command::{Answer, Command, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS};
+use super::command::{Command, CommandResult, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS};
 use super::image::{Image, PartitionState, Topic};
 use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::error_code;
@@ -337,7 +337,7 @@ impl Control {
             false => Command::CreateWith { hosts, partitions, replication, settings, name },
         };
         match self.propose(&command).await {
-            Answer::Created { topic } => out.with_topic_id(topic_id(topic)),
+            CommandResult::Created { topic } => out.with_topic_id(topic_id(topic)),
             other => reject(error_code(&other)),
         }
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host::Mono;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use tokio::sync::oneshot;
 
 use super::entry::Entry;
@@ -134,9 +134,13 @@ impl Coordinator {
 
     /// Discards a group whose in-memory state no longer matches the log, and fails its pending
     /// requests. The group is reloaded on the next request.
-    pub(super) fn evict(&mut self, group: &Label, why: Kafka) {
+    pub(super) fn evict(&mut self, group: &Label, why: ResponseError) {
         // `NOT_COORDINATOR` makes clients retry, and the retry sees the reloaded state.
-        let why = if why == Kafka::GroupMaxSizeReached { why } else { Kafka::NotCoordinator };
+        let why = if why == ResponseError::GroupMaxSizeReached {
+            why
+        } else {
+            ResponseError::NotCoordinator
+        };
         for ticket in self.groups.remove(group).iter().flat_map(Group::tickets) {
             if let Some(sender) = self.waiters.senders.remove(&ticket) {
                 let _ = sender.send(GroupResponse::Rejected(why));

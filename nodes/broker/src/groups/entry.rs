@@ -84,13 +84,13 @@ coded! {
         /// Starts the group's next generation.
         1 Generation { group: Label, roster: GenerationMetadata }
         /// Stores the assignment that the generation's leader computed for each member.
-        2 Parts { group: Label, generation: i32, parts: List<(Label, Bytes)> }
+        2 Assignments { group: Label, generation: i32, parts: List<(Label, Bytes)> }
         /// Commits offsets. `by` is the committing member's id and generation. A non-member
         /// (`None`) can commit only while the group is empty.
         3 Commit { group: Label, by: Option<(Label, i32)>, offsets: List<OffsetRecord> }
         /// Replaces the member `from` with a static member that rejoined under a new id. The
         /// generation and the member's assignment do not change.
-        4 Reseat { group: Label, generation: i32, from: Label, seat: MemberMetadata }
+        4 ReplaceMember { group: Label, generation: i32, from: Label, seat: MemberMetadata }
         /// Deletes the group, if it has no members.
         5 Delete { group: Label }
         /// Deletes the group's committed offsets for these partitions.
@@ -106,10 +106,10 @@ impl Entry {
     pub(crate) fn is_valid(&self) -> bool {
         let count = match self {
             Entry::Generation { roster, .. } => roster.members.0.len(),
-            Entry::Parts { parts, .. } => parts.0.len(),
+            Entry::Assignments { parts, .. } => parts.0.len(),
             Entry::Commit { offsets, .. } => offsets.0.len(),
             Entry::Forget { places, .. } => places.0.len(),
-            Entry::Reseat { .. } | Entry::Delete { .. } | Entry::Age { .. } => 0,
+            Entry::ReplaceMember { .. } | Entry::Delete { .. } | Entry::Age { .. } => 0,
         };
         count <= MAX_ITEMS
     }
@@ -155,10 +155,10 @@ mod tests {
             (
                 Entry::Generation { group: group.clone(), roster },
                 b"\x01\x01\0g\x03\0\0\0\x01\0c\x01\0p\x01\0m\x01\0\0\0\
-                  \x01\0m\x01\x01\0i\0\0\0\0\x02\x01\0\0\x01\0\0\0\x01\0\0\0\x01\0p\x02\0\0\0xy\0\0\0\0",
+                 \x01\0m\x01\x01\0i\0\0\0\0\x02\x01\0\0\x01\0\0\0\x01\0\0\0\x01\0p\x02\0\0\0xy\0\0\0\0",
             ),
             (
-                Entry::Parts {
+                Entry::Assignments {
                     group: group.clone(),
                     generation: 3,
                     parts: List(vec![(label("m"), Bytes::from_static(b"z"))]),
@@ -168,10 +168,10 @@ mod tests {
             (
                 Entry::Commit { group: group.clone(), by, offsets },
                 b"\x03\x01\0g\x01\x01\0m\x03\0\0\0\x01\0\0\0\x01\0t\x02\0\0\0\
-                  \x02\x01\0\0\0\0\0\0\0\0\0\0\0\0",
+                 \x02\x01\0\0\0\0\0\0\0\0\0\0\0\0",
             ),
             (
-                Entry::Reseat {
+                Entry::ReplaceMember {
                     group: group.clone(),
                     generation: 3,
                     from: label("o"),

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::Mono;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
 use super::entry::{Entry, GenerationMetadata, MemberMetadata};
 use super::store::StoredGroup;
@@ -146,21 +146,21 @@ impl Group {
     }
 
     /// Looks up the member that sent a request, after checking its instance id.
-    fn member(&mut self, identity: &GroupMemberIdentity) -> Result<&mut Member, Kafka> {
+    fn member(&mut self, identity: &GroupMemberIdentity) -> Result<&mut Member, ResponseError> {
         self.check_instance_id(identity)?;
-        self.members.get_mut(&identity.id).ok_or(Kafka::UnknownMemberId)
+        self.members.get_mut(&identity.id).ok_or(ResponseError::UnknownMemberId)
     }
 
     /// Checks that a static member's id is the one most recently issued for its instance id.
     fn check_instance_id(
         &self,
         GroupMemberIdentity { id, instance_id }: &GroupMemberIdentity,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         let Some(instance_id) = instance_id else { return Ok(()) };
         match self.static_member_id(instance_id) {
             Some(current_id) if current_id == id => Ok(()),
-            Some(_) => Err(Kafka::FencedInstanceId),
-            None => Err(Kafka::UnknownMemberId),
+            Some(_) => Err(ResponseError::FencedInstanceId),
+            None => Err(ResponseError::UnknownMemberId),
         }
     }
 
@@ -249,7 +249,10 @@ impl Group {
                 [member.sync_waiter.take(), member.log_waiter.take()].into_iter().flatten()
             {
                 member.renew_session(now);
-                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::RebalanceInProgress));
+                effects.respond(
+                    Some(ticket),
+                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
+                );
             }
         }
     }
@@ -307,7 +310,7 @@ impl Group {
             Entry::Generation { .. } if self.phase == Phase::LoggingGeneration => {
                 self.announce_generation(now, &mut effects)
             }
-            Entry::Parts { generation, parts: assignments, .. }
+            Entry::Assignments { generation, parts: assignments, .. }
                 if *generation == self.generation =>
             {
                 let Phase::LoggingAssignments { deadline } = self.phase else { return effects };
@@ -326,7 +329,7 @@ impl Group {
                 let all_synced = self.members.values().all(|member| member.synced);
                 self.phase = Phase::Stable { deadline: (!all_synced).then_some(deadline) };
             }
-            Entry::Reseat { from, seat: metadata, .. } => {
+            Entry::ReplaceMember { from, seat: metadata, .. } => {
                 let member = self.members.get_mut(&metadata.id);
                 let ticket = member.and_then(|member| member.log_waiter.take());
                 if let GroupResponse::Joined(joined) = self.join_response(&metadata.id) {
@@ -379,7 +382,7 @@ impl Group {
         let phase = self.phase;
         let is_leader = self.leader == identity.id;
         let member = match self.member(identity) {
-            Ok(_) if generation != current_generation => Err(Kafka::IllegalGeneration),
+            Ok(_) if generation != current_generation => Err(ResponseError::IllegalGeneration),
             found => found,
         };
         let member = match member {
@@ -389,11 +392,13 @@ impl Group {
         member.renew_session(now);
         let mut effects = Effects::default();
         match phase {
-            Phase::Empty => {
-                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::UnknownMemberId))
-            }
+            Phase::Empty => effects
+                .respond(Some(ticket), GroupResponse::Rejected(ResponseError::UnknownMemberId)),
             Phase::Joining { .. } | Phase::LoggingGeneration => {
-                effects.respond(Some(ticket), GroupResponse::Rejected(Kafka::RebalanceInProgress));
+                effects.respond(
+                    Some(ticket),
+                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
+                );
             }
             Phase::Stable { .. } => {
                 member.synced = true;
@@ -403,17 +408,24 @@ impl Group {
             Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline } => {
                 member.synced = true;
                 let superseded = member.sync_waiter.replace(ticket);
-                effects.respond(superseded, GroupResponse::Rejected(Kafka::RebalanceInProgress));
+                effects.respond(
+                    superseded,
+                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
+                );
                 let size: usize =
                     assignments.iter().map(|(id, assignment)| id.len() + assignment.len()).sum();
                 if is_leader && size > MAX_ASSIGNMENT_BYTES {
                     let ticket = member.sync_waiter.take();
-                    effects.respond(ticket, GroupResponse::Rejected(Kafka::UnknownServerError));
+                    effects.respond(
+                        ticket,
+                        GroupResponse::Rejected(ResponseError::UnknownServerError),
+                    );
                 } else if is_leader && phase == (Phase::Assigning { deadline }) {
                     self.phase = Phase::LoggingAssignments { deadline };
                     let group = self.name.clone();
                     let assignments = List(assignments);
-                    effects.log = Some(Entry::Parts { group, generation, parts: assignments });
+                    effects.log =
+                        Some(Entry::Assignments { group, generation, parts: assignments });
                 }
             }
         }
@@ -426,16 +438,18 @@ impl Group {
         now: Mono,
         identity: &GroupMemberIdentity,
         generation: i32,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         let current_generation = self.generation;
         let phase = self.phase;
         let member = self.member(identity)?;
         if generation != current_generation {
-            return Err(Kafka::IllegalGeneration);
+            return Err(ResponseError::IllegalGeneration);
         }
         member.renew_session(now);
         match phase {
-            Phase::Joining { .. } | Phase::LoggingGeneration => Err(Kafka::RebalanceInProgress),
+            Phase::Joining { .. } | Phase::LoggingGeneration => {
+                Err(ResponseError::RebalanceInProgress)
+            }
             _ => Ok(()),
         }
     }
@@ -447,16 +461,20 @@ impl Group {
         now: Mono,
         identity: &GroupMemberIdentity,
         generation: i32,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         if generation < 0 && identity.id.is_empty() {
-            return if self.members.is_empty() { Ok(()) } else { Err(Kafka::UnknownMemberId) };
+            return if self.members.is_empty() {
+                Ok(())
+            } else {
+                Err(ResponseError::UnknownMemberId)
+            };
         }
         let completing_rebalance =
             !matches!(self.phase, Phase::Stable { .. } | Phase::Joining { .. });
         match self.heartbeat(now, identity, generation) {
             // Let a member commit its progress before it rejoins.
-            Err(Kafka::RebalanceInProgress) if !completing_rebalance => Ok(()),
-            Ok(()) if completing_rebalance => Err(Kafka::RebalanceInProgress),
+            Err(ResponseError::RebalanceInProgress) if !completing_rebalance => Ok(()),
+            Ok(()) if completing_rebalance => Err(ResponseError::RebalanceInProgress),
             result => result,
         }
     }
@@ -466,11 +484,11 @@ impl Group {
         &mut self,
         now: Mono,
         identity: &GroupMemberIdentity,
-    ) -> Result<Effects, Kafka> {
+    ) -> Result<Effects, ResponseError> {
         let mut effects = Effects::default();
         let id = match &identity.instance_id {
             Some(instance_id) if identity.id.is_empty() => {
-                self.static_member_id(instance_id).cloned().ok_or(Kafka::UnknownMemberId)?
+                self.static_member_id(instance_id).cloned().ok_or(ResponseError::UnknownMemberId)?
             }
             _ => identity.id.clone(),
         };
@@ -489,7 +507,7 @@ impl Group {
     fn drop_member(&mut self, id: &Label, effects: &mut Effects) {
         let Some(member) = self.members.remove(id) else { return };
         for ticket in [member.join_waiter, member.log_waiter, member.sync_waiter] {
-            effects.respond(ticket, GroupResponse::Rejected(Kafka::UnknownMemberId));
+            effects.respond(ticket, GroupResponse::Rejected(ResponseError::UnknownMemberId));
         }
     }
 

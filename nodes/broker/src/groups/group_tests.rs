@@ -137,14 +137,14 @@ impl Fixture {
         }
     }
 
-    fn error(&self, ticket: Ticket) -> Kafka {
+    fn error(&self, ticket: Ticket) -> ResponseError {
         match &self.responses[&ticket] {
             GroupResponse::Rejected(why) => *why,
             other => panic!("{other:?}"),
         }
     }
 
-    fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), Kafka> {
+    fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ResponseError> {
         self.group.heartbeat(at(self.now), &dynamic_member(id), generation)
     }
 
@@ -154,7 +154,7 @@ impl Fixture {
         let first = fixture.join("a", &[("range", "")]);
         assert_eq!(fixture.joined(first).generation, 1);
         let second = fixture.join("b", &[("range", "")]);
-        assert_eq!(fixture.heartbeat("a", 1), Err(Kafka::RebalanceInProgress));
+        assert_eq!(fixture.heartbeat("a", 1), Err(ResponseError::RebalanceInProgress));
         let first = fixture.join("a", &[("range", "")]);
         assert_eq!((fixture.joined(first).generation, fixture.joined(second).generation), (2, 2));
         assert_eq!(fixture.joined(first).members.len(), 2);
@@ -180,8 +180,8 @@ fn dynamic_member(id: &str) -> GroupMemberIdentity {
 fn members_join_and_receive_assignments() {
     let mut fixture = Fixture::with_two_members();
     assert_eq!((fixture.group.state(), fixture.heartbeat("b", 2)), ("Stable", Ok(())));
-    assert_eq!(fixture.heartbeat("b", 1), Err(Kafka::IllegalGeneration));
-    assert_eq!(fixture.heartbeat("c", 2), Err(Kafka::UnknownMemberId));
+    assert_eq!(fixture.heartbeat("b", 1), Err(ResponseError::IllegalGeneration));
+    assert_eq!(fixture.heartbeat("c", 2), Err(ResponseError::UnknownMemberId));
     // A member that missed the response gets it again, without a rebalance.
     let again = fixture.join("b", &[("range", "")]);
     assert_eq!(fixture.joined(again).generation, 2);
@@ -197,8 +197,8 @@ fn expired_member_is_removed() {
         fixture.advance(4000);
         let _ = fixture.heartbeat("a", 2);
     }
-    assert_eq!(fixture.heartbeat("a", 2), Err(Kafka::RebalanceInProgress));
-    assert_eq!(fixture.heartbeat("b", 2), Err(Kafka::UnknownMemberId));
+    assert_eq!(fixture.heartbeat("a", 2), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(fixture.heartbeat("b", 2), Err(ResponseError::UnknownMemberId));
     let alone = fixture.join("a", &[("range", "")]);
     assert_eq!((fixture.joined(alone).generation, fixture.joined(alone).members.len()), (3, 1));
 }
@@ -210,7 +210,7 @@ fn member_that_does_not_rejoin_is_removed_at_rebalance_timeout() {
     for _ in 0..14 {
         // `a` sends heartbeats but is too busy to rejoin.
         fixture.advance(4000);
-        assert_eq!(fixture.heartbeat("a", 2), Err(Kafka::RebalanceInProgress));
+        assert_eq!(fixture.heartbeat("a", 2), Err(ResponseError::RebalanceInProgress));
     }
     assert!(!fixture.responses.contains_key(&new_join));
     fixture.advance(4000);
@@ -218,7 +218,7 @@ fn member_that_does_not_rejoin_is_removed_at_rebalance_timeout() {
         (fixture.joined(new_join).generation, fixture.joined(new_join).members.len()),
         (3, 1)
     );
-    assert_eq!(fixture.heartbeat("a", 3), Err(Kafka::UnknownMemberId));
+    assert_eq!(fixture.heartbeat("a", 3), Err(ResponseError::UnknownMemberId));
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn leader_that_never_assigns_is_removed() {
         fixture.advance(4000);
         let _ = fixture.heartbeat("a", 3);
     }
-    assert_eq!(fixture.error(pending_sync), Kafka::RebalanceInProgress);
+    assert_eq!(fixture.error(pending_sync), ResponseError::RebalanceInProgress);
     let b = fixture.join("b", &[("range", "")]);
     assert_eq!((fixture.joined(b).generation, &*fixture.joined(b).leader), (4, "b"));
 }
@@ -254,7 +254,7 @@ fn first_members_wait_for_the_initial_delay() {
         );
     }
     let other = fixture.join("d", &[("range", "")]);
-    assert_eq!(fixture.error(other), Kafka::InconsistentGroupProtocol);
+    assert_eq!(fixture.error(other), ResponseError::InconsistentGroupProtocol);
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn static_member_rejoins_without_rebalance() {
         |id: &str| GroupMemberIdentity { id: id.into(), instance_id: Some("one".into()) };
     let heartbeat =
         |fixture: &mut Fixture, id| fixture.group.heartbeat(at(fixture.now), &identity(id), 1);
-    assert_eq!(heartbeat(&mut fixture, "a"), Err(Kafka::FencedInstanceId));
+    assert_eq!(heartbeat(&mut fixture, "a"), Err(ResponseError::FencedInstanceId));
     assert_eq!(heartbeat(&mut fixture, "a2"), Ok(()));
     let sync = fixture.sync("a2", 1, &[]);
     assert_eq!(fixture.assignment(sync), b"all");
@@ -320,7 +320,7 @@ fn new_member_is_issued_an_id_before_joining() {
     assert_eq!(fixture.joined(2).generation, 1);
     let unknown = member_metadata("x", &[("range", "")]);
     let unknown = fixture.group.join(at(2), 3, (&protocol_type, unknown), (Label::default(), true));
-    assert_eq!(unknown.responses, [(3, GroupResponse::Rejected(Kafka::UnknownMemberId))]);
+    assert_eq!(unknown.responses, [(3, GroupResponse::Rejected(ResponseError::UnknownMemberId))]);
 }
 
 #[test]
@@ -397,7 +397,7 @@ proptest! {
                 Step::Disconnect(m) => {
                     if let Some(ticket) = last.get(&m) {
                         fixture.group.cancel_waiter(at(fixture.now), *ticket);
-                        fixture.responses.entry(*ticket).or_insert(GroupResponse::Rejected(Kafka::NetworkException));
+                        fixture.responses.entry(*ticket).or_insert(GroupResponse::Rejected(ResponseError::NetworkException));
                     }
                 }
                 Step::CommitLog => fixture.commit_pending(),

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Host, Mono, Mutex, Thread};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, oneshot};
 
 use crate::coding::{Label, List};
@@ -87,11 +87,11 @@ impl Groups {
 
     /// Checks that this broker is the coordinator. On becoming the coordinator, waits for all
     /// earlier decisions and loads the groups from the store.
-    async fn ensure_coordinator(&self) -> Result<(), Kafka> {
+    async fn ensure_coordinator(&self) -> Result<(), ResponseError> {
         let Inner { control, coordinator, .. } = &*self.0;
         if !control.is_controller() {
             coordinator.lock().resign();
-            return Err(Kafka::NotCoordinator);
+            return Err(ResponseError::NotCoordinator);
         }
         if !coordinator.lock().is_active() {
             control.read_barrier().await?;
@@ -114,7 +114,7 @@ impl Groups {
         &self,
         group: &Label,
         request: impl FnOnce(&mut Group, Mono, u64) -> Effects,
-    ) -> Result<GroupResponse, Kafka> {
+    ) -> Result<GroupResponse, ResponseError> {
         self.ensure_coordinator().await?;
         let (sender, response) = oneshot::channel();
         let ticket = self.update_group(group, |waiters, live_group, now| {
@@ -122,7 +122,8 @@ impl Groups {
             (request(live_group, now, ticket), ticket)
         });
         let mut guard = WaiterGuard { groups: self, group, ticket, responded: false };
-        let response = response.await.unwrap_or(GroupResponse::Rejected(Kafka::NotCoordinator));
+        let response =
+            response.await.unwrap_or(GroupResponse::Rejected(ResponseError::NotCoordinator));
         guard.responded = true;
         Ok(response)
     }
@@ -242,7 +243,7 @@ impl Groups {
         group: &Label,
         identity: &GroupMemberIdentity,
         generation: i32,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         self.ensure_coordinator().await?;
         self.inspect_group(group, |live_group, now| live_group.heartbeat(now, identity, generation))
     }
@@ -252,7 +253,7 @@ impl Groups {
         &self,
         group: &Label,
         identity: &GroupMemberIdentity,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         self.ensure_coordinator().await?;
         self.update_group(group, |_, live_group, now| match live_group.leave(now, identity) {
             Ok(effects) => (effects, Ok(())),
@@ -266,7 +267,7 @@ impl Groups {
         group: &Label,
         (identity, generation): (&GroupMemberIdentity, i32),
         offsets: Vec<OffsetRecord>,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         self.ensure_coordinator().await?;
         let bugs = self.0.control.bugs();
         let checked = self.inspect_group(group, |live_group, now| {
@@ -291,7 +292,10 @@ impl Groups {
 
     /// Returns a group's stored state, including every offset commit that was acknowledged before
     /// the call.
-    pub(crate) async fn fetch_offsets(&self, group: &Label) -> Result<Option<StoredGroup>, Kafka> {
+    pub(crate) async fn fetch_offsets(
+        &self,
+        group: &Label,
+    ) -> Result<Option<StoredGroup>, ResponseError> {
         if !self.0.control.bugs().offsets_read_anywhere {
             self.ensure_coordinator().await?;
             self.0.control.read_barrier().await?;
@@ -300,7 +304,10 @@ impl Groups {
     }
 
     /// Describes a group, or returns `None` if it does not exist.
-    pub(crate) async fn describe(&self, group: &Label) -> Result<Option<GroupDescription>, Kafka> {
+    pub(crate) async fn describe(
+        &self,
+        group: &Label,
+    ) -> Result<Option<GroupDescription>, ResponseError> {
         self.ensure_coordinator().await?;
         if self.0.control.group_store().with(|store| store.get(group).is_none()) {
             return Ok(None);
@@ -318,7 +325,7 @@ impl Groups {
     }
 
     /// Returns the name, protocol type and state of every group.
-    pub(crate) async fn list(&self) -> Result<Vec<(Label, Label, &'static str)>, Kafka> {
+    pub(crate) async fn list(&self) -> Result<Vec<(Label, Label, &'static str)>, ResponseError> {
         self.ensure_coordinator().await?;
         let protocol_type_of = |stored: &StoredGroup| stored.metadata.protocol_type.clone();
         let all: Vec<(Label, Label)> = self.0.control.group_store().with(|store| {
@@ -333,21 +340,24 @@ impl Groups {
 
     /// Returns the topics that a group's members subscribe to. Only subscriptions in Kafka's
     /// consumer protocol are understood.
-    pub(crate) async fn subscribed_topics(&self, group: &Label) -> Result<BTreeSet<String>, Kafka> {
-        let description = self.describe(group).await?.ok_or(Kafka::GroupIdNotFound)?;
+    pub(crate) async fn subscribed_topics(
+        &self,
+        group: &Label,
+    ) -> Result<BTreeSet<String>, ResponseError> {
+        let description = self.describe(group).await?.ok_or(ResponseError::GroupIdNotFound)?;
         let metadata =
             description.members.iter().filter(|_| &*description.protocol_type == "consumer");
         Ok(metadata.flat_map(|(_, metadata)| subscription::topics(metadata)).collect())
     }
 
     /// Deletes one group, for DeleteGroups.
-    pub(crate) async fn delete(&self, group: &Label) -> Result<(), Kafka> {
+    pub(crate) async fn delete(&self, group: &Label) -> Result<(), ResponseError> {
         self.ensure_coordinator().await?;
         if !self.inspect_group(group, |live_group, _| live_group.is_empty()) {
-            return Err(Kafka::NonEmptyGroup);
+            return Err(ResponseError::NonEmptyGroup);
         }
         self.0.control.append_group_entry(&Entry::Delete { group: group.clone() }).await?;
-        self.0.coordinator.lock().evict(group, Kafka::GroupIdNotFound);
+        self.0.coordinator.lock().evict(group, ResponseError::GroupIdNotFound);
         Ok(())
     }
 
@@ -356,7 +366,7 @@ impl Groups {
         &self,
         group: &Label,
         partitions: Vec<(Label, u32)>,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         self.ensure_coordinator().await?;
         let entry = Entry::Forget { group: group.clone(), places: List(partitions) };
         self.0.control.append_group_entry(&entry).await

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
 use super::entry::{Entry, GenerationMetadata, MemberMetadata, OffsetRecord};
 use crate::coding::{Coded, Label, List};
@@ -192,13 +192,15 @@ impl GroupStore {
     }
 
     /// Applies a log entry. The same store and entry always produce the same store and result.
-    pub(crate) fn apply(&mut self, entry: &Entry, bugs: Plants) -> Result<(), Kafka> {
+    pub(crate) fn apply(&mut self, entry: &Entry, bugs: Plants) -> Result<(), ResponseError> {
         if !entry.is_valid() {
-            return Err(Kafka::InvalidRequest);
+            return Err(ResponseError::InvalidRequest);
         }
         match entry {
             Entry::Generation { group, roster } => self.start_generation(group, roster),
-            Entry::Parts { group, generation, parts } => self.assign(group, *generation, &parts.0),
+            Entry::Assignments { group, generation, parts } => {
+                self.assign(group, *generation, &parts.0)
+            }
             Entry::Commit { group, by: committer, offsets } => {
                 let committer = committer.as_ref().filter(|_| !bugs.old_generation_commits);
                 if !bugs.old_generation_commits || self.get(group).is_none() {
@@ -215,19 +217,19 @@ impl GroupStore {
                 }
                 Ok(())
             }
-            Entry::Reseat { group, generation, from, seat } => {
+            Entry::ReplaceMember { group, generation, from, seat } => {
                 self.replace_member(group, *generation, from, seat)
             }
             Entry::Delete { group } => match self.get(group) {
-                None => Err(Kafka::GroupIdNotFound),
-                Some(stored) if !stored.is_empty() => Err(Kafka::NonEmptyGroup),
+                None => Err(ResponseError::GroupIdNotFound),
+                Some(stored) if !stored.is_empty() => Err(ResponseError::NonEmptyGroup),
                 Some(_) => {
                     self.remove(group);
                     Ok(())
                 }
             },
             Entry::Forget { group, places: partitions } => {
-                self.get(group).ok_or(Kafka::GroupIdNotFound)?;
+                self.get(group).ok_or(ResponseError::GroupIdNotFound)?;
                 partitions.0.iter().for_each(|topic_partition| {
                     self.set_offset(group, topic_partition.clone(), None)
                 });
@@ -253,13 +255,13 @@ impl GroupStore {
         &mut self,
         group: &Label,
         metadata: &GenerationMetadata,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         let previous = self.get(group).map_or(0, |stored| stored.metadata.generation);
         if metadata.generation != previous + 1 {
-            return Err(Kafka::IllegalGeneration);
+            return Err(ResponseError::IllegalGeneration);
         }
         if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(group) {
-            return Err(Kafka::GroupMaxSizeReached);
+            return Err(ResponseError::GroupMaxSizeReached);
         }
         self.update_group(group, |stored| {
             (stored.metadata, stored.assigned, stored.idle_ms) = (metadata.clone(), false, 0);
@@ -272,7 +274,7 @@ impl GroupStore {
         group: &Label,
         generation: i32,
         assignments: &[(Label, Bytes)],
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         self.group_at_generation(group, generation)?;
         let assignments: BTreeMap<&Label, &Bytes> =
             assignments.iter().map(|(id, assignment)| (id, assignment)).collect();
@@ -286,26 +288,34 @@ impl GroupStore {
         Ok(())
     }
 
-    fn group_at_generation(&self, group: &Label, generation: i32) -> Result<&StoredGroup, Kafka> {
-        let stored = self.get(group).ok_or(Kafka::UnknownMemberId)?;
+    fn group_at_generation(
+        &self,
+        group: &Label,
+        generation: i32,
+    ) -> Result<&StoredGroup, ResponseError> {
+        let stored = self.get(group).ok_or(ResponseError::UnknownMemberId)?;
         match stored.metadata.generation == generation {
             true => Ok(stored),
-            false => Err(Kafka::IllegalGeneration),
+            false => Err(ResponseError::IllegalGeneration),
         }
     }
 
-    fn check_commit(&self, group: &Label, committer: Option<&(Label, i32)>) -> Result<(), Kafka> {
+    fn check_commit(
+        &self,
+        group: &Label,
+        committer: Option<&(Label, i32)>,
+    ) -> Result<(), ResponseError> {
         let Some((member, generation)) = committer else {
             let stored = self.get(group);
             if stored.is_none() && self.groups.len() >= MAX_GROUPS {
-                return Err(Kafka::GroupMaxSizeReached);
+                return Err(ResponseError::GroupMaxSizeReached);
             }
             let is_empty = stored.is_none_or(StoredGroup::is_empty);
-            return is_empty.then_some(()).ok_or(Kafka::UnknownMemberId);
+            return is_empty.then_some(()).ok_or(ResponseError::UnknownMemberId);
         };
         let stored = self.group_at_generation(group, *generation)?;
         let is_member = stored.metadata.members.0.iter().any(|metadata| metadata.id == *member);
-        is_member.then_some(()).ok_or(Kafka::UnknownMemberId)
+        is_member.then_some(()).ok_or(ResponseError::UnknownMemberId)
     }
 
     fn replace_member(
@@ -314,10 +324,10 @@ impl GroupStore {
         generation: i32,
         old_id: &Label,
         member: &MemberMetadata,
-    ) -> Result<(), Kafka> {
+    ) -> Result<(), ResponseError> {
         let stored = self.group_at_generation(group, generation)?;
         if !stored.metadata.members.0.iter().any(|member| member.id == *old_id) {
-            return Err(Kafka::UnknownMemberId);
+            return Err(ResponseError::UnknownMemberId);
         }
         self.update_group(group, |stored| {
             let metadata = &mut stored.metadata;

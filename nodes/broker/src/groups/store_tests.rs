@@ -26,7 +26,7 @@ fn commit(group: &str, by: Option<(&str, i32)>, partition: u32, offset: i64) -> 
     Entry::Commit { group: label(group), by, offsets: List(vec![offset]) }
 }
 
-fn apply(store: &mut GroupStore, entry: &Entry) -> Result<(), Kafka> {
+fn apply(store: &mut GroupStore, entry: &Entry) -> Result<(), ResponseError> {
     store.apply(entry, Plants::default())
 }
 
@@ -37,19 +37,31 @@ fn committed_offset(store: &GroupStore, group: &str, partition: u32) -> Option<i
 #[test]
 fn only_members_of_the_current_generation_can_commit() {
     let mut store = GroupStore::default();
-    assert_eq!(apply(&mut store, &commit("g", Some(("a", 1)), 0, 1)), Err(Kafka::UnknownMemberId));
+    assert_eq!(
+        apply(&mut store, &commit("g", Some(("a", 1)), 0, 1)),
+        Err(ResponseError::UnknownMemberId)
+    );
     apply(&mut store, &generation("g", 1, &["a"])).unwrap();
     apply(&mut store, &commit("g", Some(("a", 1)), 0, 5)).unwrap();
-    assert_eq!(apply(&mut store, &commit("g", Some(("b", 1)), 0, 6)), Err(Kafka::UnknownMemberId));
-    assert_eq!(apply(&mut store, &commit("g", None, 0, 6)), Err(Kafka::UnknownMemberId));
-    assert_eq!(apply(&mut store, &generation("g", 1, &["b"])), Err(Kafka::IllegalGeneration));
+    assert_eq!(
+        apply(&mut store, &commit("g", Some(("b", 1)), 0, 6)),
+        Err(ResponseError::UnknownMemberId)
+    );
+    assert_eq!(apply(&mut store, &commit("g", None, 0, 6)), Err(ResponseError::UnknownMemberId));
+    assert_eq!(
+        apply(&mut store, &generation("g", 1, &["b"])),
+        Err(ResponseError::IllegalGeneration)
+    );
     apply(&mut store, &generation("g", 2, &["a", "b"])).unwrap();
     assert_eq!(
         apply(&mut store, &commit("g", Some(("a", 1)), 0, 6)),
-        Err(Kafka::IllegalGeneration)
+        Err(ResponseError::IllegalGeneration)
     );
     assert_eq!(committed_offset(&store, "g", 0), Some(5));
-    assert_eq!(apply(&mut store, &Entry::Delete { group: label("g") }), Err(Kafka::NonEmptyGroup));
+    assert_eq!(
+        apply(&mut store, &Entry::Delete { group: label("g") }),
+        Err(ResponseError::NonEmptyGroup)
+    );
     apply(&mut store, &generation("g", 3, &[])).unwrap();
     apply(&mut store, &commit("g", None, 0, 3)).unwrap();
     assert_eq!(
@@ -90,11 +102,11 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
             .prop_map(|(group, by, partition, offset)| commit(group, by, partition, offset)),
         (group(), 1..6i32, member()).prop_map(|(group, generation, id)| {
             let parts = List(vec![(label(id), Bytes::from_static(b"part"))]);
-            Entry::Parts { group: label(group), generation, parts }
+            Entry::Assignments { group: label(group), generation, parts }
         }),
         (group(), 1..6i32, member(), member()).prop_map(|(group, generation, from, to)| {
             let seat = MemberMetadata { id: label(&format!("{to}2")), ..MemberMetadata::default() };
-            Entry::Reseat { group: label(group), generation, from: label(from), seat }
+            Entry::ReplaceMember { group: label(group), generation, from: label(from), seat }
         }),
         group().prop_map(|group| Entry::Delete { group: label(group) }),
         (group(), 0..3u32).prop_map(|(group, partition)| Entry::Forget {

@@ -33,7 +33,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, MutexGuard};
 
 use host::{Host, Mutex, Task, Thread, Work};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, oneshot};
 
 use crate::batch::{Batch, Limits};
@@ -100,20 +100,20 @@ pub(crate) enum AppendError {
 impl AppendError {
     /// Returns the Kafka error and a keyword for the reason. Transient failures map to errors that
     /// clients retry.
-    pub(crate) fn code_and_reason(self) -> (Kafka, &'static str) {
+    pub(crate) fn code_and_reason(self) -> (ResponseError, &'static str) {
         match self {
-            AppendError::QueueBusy => (Kafka::KafkaStorageError, "queue_busy"),
-            AppendError::QueueFull => (Kafka::KafkaStorageError, "queue_full"),
-            AppendError::DiskFull => (Kafka::KafkaStorageError, "no_room"),
-            AppendError::Failed(_) => (Kafka::KafkaStorageError, "log_failed"),
+            AppendError::QueueBusy => (ResponseError::KafkaStorageError, "queue_busy"),
+            AppendError::QueueFull => (ResponseError::KafkaStorageError, "queue_full"),
+            AppendError::DiskFull => (ResponseError::KafkaStorageError, "no_room"),
+            AppendError::Failed(_) => (ResponseError::KafkaStorageError, "log_failed"),
             AppendError::OutOfOrderSequence => {
-                (Kafka::OutOfOrderSequenceNumber, "out_of_order_sequence")
+                (ResponseError::OutOfOrderSequenceNumber, "out_of_order_sequence")
             }
-            AppendError::UnknownProducer => (Kafka::UnknownProducerId, "unknown_producer"),
+            AppendError::UnknownProducer => (ResponseError::UnknownProducerId, "unknown_producer"),
             AppendError::InvalidProducerEpoch => {
-                (Kafka::InvalidProducerEpoch, "invalid_producer_epoch")
+                (ResponseError::InvalidProducerEpoch, "invalid_producer_epoch")
             }
-            AppendError::StaleEpoch => (Kafka::NotLeaderOrFollower, "stale_epoch"),
+            AppendError::StaleEpoch => (ResponseError::NotLeaderOrFollower, "stale_epoch"),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Not supported: the per-commit retention time that clients could set before Kafka 2.1 (all groups
 //! have the same retention), and `require_stable` (there are no transactions).
 
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -41,11 +41,11 @@ pub(super) async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Off
             let number = u32::try_from(part.partition_index).unwrap_or(u32::MAX);
             let metadata = part.committed_metadata.as_deref().unwrap_or_default();
             let error = if image.partition(&topic.name, number).is_none() {
-                Some(Kafka::UnknownTopicOrPartition)
+                Some(ResponseError::UnknownTopicOrPartition)
             } else if metadata.len() > MAX_METADATA_BYTES {
-                Some(Kafka::OffsetMetadataTooLarge)
+                Some(ResponseError::OffsetMetadataTooLarge)
             } else if part.committed_offset < 0 {
-                Some(Kafka::OffsetOutOfRange)
+                Some(ResponseError::OffsetOutOfRange)
             } else {
                 offsets.push(OffsetRecord {
                     topic: label(&topic.name),
@@ -165,7 +165,8 @@ pub(super) async fn delete_offsets(
     });
     let deleted = broker.groups.delete_offsets(&group, places.collect()).await;
     let topics = topics.map(|topic| {
-        let subscribed_error = is_subscribed(&topic.name).then_some(Kafka::GroupSubscribedToTopic);
+        let subscribed_error =
+            is_subscribed(&topic.name).then_some(ResponseError::GroupSubscribedToTopic);
         let code = subscribed_error.or(deleted.err()).map_or(0, |error| error.code());
         let parts = topic.partitions.iter().map(|part| {
             OffsetDeleteResponsePartition::default()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Class;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::Notify;
@@ -33,7 +33,7 @@ const ZSTD_SINCE: i16 = 10;
 
 /// One partition of a fetch request.
 struct RequestedPartition {
-    replica: Result<Arc<Replica>, Kafka>,
+    replica: Result<Arc<Replica>, ResponseError>,
     params: FetchPartition,
 }
 
@@ -81,16 +81,16 @@ pub(super) async fn fetch(
         topic.partitions.iter().any(|params| !seen.insert((topic.topic.clone(), params.partition)))
     });
     let class = Class(if follower_id.is_some() { REPLICA_FETCH } else { "fetch" });
-    let reject = |error: Kafka| {
+    let reject = |error: ResponseError| {
         let none = FetchResult { error: error.code(), topics: Vec::new() };
         Ok(Some((class, none.response(version, correlation)?)))
     };
     if has_duplicates {
         // A duplicate partition would have its waiters checked once per occurrence.
-        return reject(Kafka::InvalidRequest);
+        return reject(ResponseError::InvalidRequest);
     }
     if request.session_id != 0 {
-        return reject(Kafka::FetchSessionIdNotFound);
+        return reject(ResponseError::FetchSessionIdNotFound);
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let max_bytes = u64::try_from(request.max_bytes).unwrap_or(0).min(broker.own.fetch_max.0);
@@ -107,7 +107,7 @@ pub(super) async fn fetch(
     if let Some(follower) = follower_id
         && !fetch.acknowledge((follower, broker_epoch))
     {
-        return reject(Kafka::StaleBrokerEpoch);
+        return reject(ResponseError::StaleBrokerEpoch);
     }
     let fetched = fetch.wait(wait.min(MAX_WAIT), min_bytes, signal).await;
     Ok(Some((class, fetched.response(version, correlation)?)))
@@ -135,7 +135,7 @@ impl Fetch<'_> {
             let ends = (params.log_start_offset.max(0), params.fetch_offset);
             let record_fetch = || replica.on_follower_fetch(follower, epoch, ends);
             // Any other error is detected again when the partition is read.
-            !log_matches || record_fetch() != Err(Kafka::StaleBrokerEpoch)
+            !log_matches || record_fetch() != Err(ResponseError::StaleBrokerEpoch)
         })
     }
 
@@ -147,7 +147,7 @@ impl Fetch<'_> {
             let found = replica.as_ref().map(|replica| self.lookup(replica, params));
             match found {
                 Ok(FetchLookup::Records { before, .. }) => any |= before > params.fetch_offset,
-                Ok(FetchLookup::Error(Kafka::OffsetNotAvailable)) => {}
+                Ok(FetchLookup::Error(ResponseError::OffsetNotAvailable)) => {}
                 _ => urgent = true,
             }
         }
@@ -211,9 +211,9 @@ impl Fetch<'_> {
         &self,
         out: FetchedPartition,
         replica: &Replica,
-        error: Kafka,
+        error: ResponseError,
     ) -> FetchedPartition {
-        let follower = error == Kafka::OffsetOutOfRange && self.follower_id.is_some();
+        let follower = error == ResponseError::OffsetOutOfRange && self.follower_id.is_some();
         let start = if follower { replica.log.base() } else { out.start };
         FetchedPartition { error: error.code(), start, ..out }
     }
@@ -257,7 +257,7 @@ impl Fetch<'_> {
                     |batch: &Batch| self.supports_zstd || batch.codec() != Some(Codec::Zstd);
                 let readable = batches.iter().take_while(|batch| supported(batch)).count();
                 if readable == 0 && !batches.is_empty() {
-                    out.error = Kafka::UnsupportedCompressionType.code();
+                    out.error = ResponseError::UnsupportedCompressionType.code();
                     (out.watermark, out.start) = (-1, -1);
                     return (out, false);
                 }
@@ -285,9 +285,9 @@ impl Fetch<'_> {
             }
             // The records were deleted during the read.
             Err(_) if params.fetch_offset < replica.log.base() => {
-                return (self.with_error(out, replica, Kafka::OffsetOutOfRange), false);
+                return (self.with_error(out, replica, ResponseError::OffsetOutOfRange), false);
             }
-            Err(_) => out.error = Kafka::KafkaStorageError.code(),
+            Err(_) => out.error = ResponseError::KafkaStorageError.code(),
         }
         (out, more)
     }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -50,7 +50,7 @@ fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIde
     GroupMemberIdentity { id: label(id), instance_id: instance.as_ref().map(label) }
 }
 
-fn error_code(outcome: Result<(), Kafka>) -> i16 {
+fn error_code(outcome: Result<(), ResponseError>) -> i16 {
     outcome.err().map_or(0, |error| error.code())
 }
 
@@ -65,7 +65,7 @@ pub(super) fn find_coordinator(
     if request.key_type != GROUP_KEY_TYPE {
         // librdkafka would retry after any of the more descriptive error codes.
         return out
-            .with_error_code(Kafka::TransactionalIdAuthorizationFailed.code())
+            .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code())
             .with_error_message(message("this broker has no transactions"));
     }
     let controller = match broker.control.bugs().offsets_read_anywhere {
@@ -75,7 +75,7 @@ pub(super) fn find_coordinator(
     match broker.control.address_of(controller) {
         Some((host, port)) => out.with_node_id(controller.into()).with_host(host).with_port(port),
         None => out
-            .with_error_code(Kafka::CoordinatorNotAvailable.code())
+            .with_error_code(ResponseError::CoordinatorNotAvailable.code())
             .with_error_message(message("no controller is known at the moment")),
     }
 }
@@ -106,11 +106,11 @@ pub(super) async fn join(
         ..MemberMetadata::default()
     };
     let response = if request.group_id.is_empty() {
-        GroupResponse::Rejected(Kafka::InvalidGroupId)
+        GroupResponse::Rejected(ResponseError::InvalidGroupId)
     } else if !(own.group_session_min..=own.group_session_max).contains(&session) {
-        GroupResponse::Rejected(Kafka::InvalidSessionTimeout)
+        GroupResponse::Rejected(ResponseError::InvalidSessionTimeout)
     } else if size > MAX_MEMBER_METADATA_BYTES {
-        GroupResponse::Rejected(Kafka::GroupMaxSizeReached)
+        GroupResponse::Rejected(ResponseError::GroupMaxSizeReached)
     } else {
         let group = label(&request.group_id);
         let kind = label(&request.protocol_type);
@@ -136,11 +136,13 @@ pub(super) async fn join(
                 .with_member_id(to_str_bytes(&joined.member_id))
                 .with_members(members.collect())
         }
-        GroupResponse::MemberIdRequired(id) => {
-            none.with_error_code(Kafka::MemberIdRequired.code()).with_member_id(to_str_bytes(&id))
-        }
+        GroupResponse::MemberIdRequired(id) => none
+            .with_error_code(ResponseError::MemberIdRequired.code())
+            .with_member_id(to_str_bytes(&id)),
         GroupResponse::Rejected(why) => none.with_error_code(why.code()),
-        GroupResponse::Assignment(_) => none.with_error_code(Kafka::UnknownServerError.code()),
+        GroupResponse::Assignment(_) => {
+            none.with_error_code(ResponseError::UnknownServerError.code())
+        }
     }
 }
 
@@ -156,7 +158,7 @@ pub(super) async fn sync(broker: &Broker, request: SyncGroupRequest) -> SyncGrou
     match response {
         GroupResponse::Assignment(assignment) => out.with_assignment(assignment),
         GroupResponse::Rejected(why) => out.with_error_code(why.code()),
-        _ => out.with_error_code(Kafka::UnknownServerError.code()),
+        _ => out.with_error_code(ResponseError::UnknownServerError.code()),
     }
 }
 
@@ -184,8 +186,8 @@ pub(super) async fn leave(
     for MemberIdentity { member_id, group_instance_id, .. } in request.members {
         let left =
             broker.groups.leave(&group, &member_identity(&member_id, &group_instance_id)).await;
-        if left == Err(Kafka::NotCoordinator) {
-            return out.with_error_code(Kafka::NotCoordinator.code());
+        if left == Err(ResponseError::NotCoordinator) {
+            return out.with_error_code(ResponseError::NotCoordinator.code());
         }
         let response = MemberResponse::default()
             .with_member_id(member_id)
@@ -247,7 +249,7 @@ pub(super) async fn list(
     let all = match broker.groups.list().await {
         Ok(all) => all,
         // Not an error: clients send ListGroups to every broker.
-        Err(Kafka::NotCoordinator) => return out,
+        Err(ResponseError::NotCoordinator) => return out,
         Err(why) => return out.with_error_code(why.code()),
     };
     let wanted = |state: &str| {

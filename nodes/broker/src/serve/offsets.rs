@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -47,7 +47,7 @@ pub(super) async fn list(
                 .with_leader_epoch(-1);
             let index = query.partition_index;
             let found = match seen.insert((topic.name.clone(), index)) {
-                false => Err(Kafka::InvalidRequest),
+                false => Err(ResponseError::InvalidRequest),
                 true => match find_leader(broker, &topic.name, index, open_deadline).await {
                     Ok(replica) => lookup_offset(&replica, &query, follower).await,
                     Err(code) => Err(code),
@@ -60,8 +60,8 @@ pub(super) async fn list(
                     out.with_timestamp(time).with_offset(offset).with_leader_epoch(epoch)
                 }
                 // `OFFSET_NOT_AVAILABLE` does not exist before version 5.
-                Err(Kafka::OffsetNotAvailable) if version < 5 => {
-                    out.with_error_code(Kafka::LeaderNotAvailable.code())
+                Err(ResponseError::OffsetNotAvailable) if version < 5 => {
+                    out.with_error_code(ResponseError::LeaderNotAvailable.code())
                 }
                 Err(code) => out.with_error_code(code.code()),
             });
@@ -77,7 +77,7 @@ async fn lookup_offset(
     replica: &Replica,
     query: &ListOffsetsPartition,
     follower: bool,
-) -> Result<(i64, i64, i32), Kafka> {
+) -> Result<(i64, i64, i32), ResponseError> {
     let (visible, epoch) = replica.with_partition(|partition| {
         partition.check_leader_epoch(query.current_leader_epoch)?;
         let visible = match follower {
@@ -92,11 +92,11 @@ async fn lookup_offset(
             Ok((-1, start, replica.log.epoch_at(start)))
         }
         LATEST => Ok((-1, visible?, epoch)),
-        time if time < 0 => Err(Kafka::UnsupportedVersion),
+        time if time < 0 => Err(ResponseError::UnsupportedVersion),
         time => {
             let visible = visible?;
             let found = replica.log.offset_for_time(time).await;
-            match found.map_err(|_| Kafka::KafkaStorageError)? {
+            match found.map_err(|_| ResponseError::KafkaStorageError)? {
                 Some((time, offset)) if offset < visible => {
                     Ok((time, offset, replica.log.epoch_at(offset)))
                 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::{Class, Mono, Thread, Work};
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceResponse, TopicName};
@@ -50,12 +50,12 @@ struct PartitionResult {
 
 /// The error code for a rejected batch, with a message if there is more detail.
 struct ProduceError {
-    code: Kafka,
+    code: ResponseError,
     text: Option<String>,
 }
 
-impl From<Kafka> for ProduceError {
-    fn from(code: Kafka) -> ProduceError {
+impl From<ResponseError> for ProduceError {
+    fn from(code: ResponseError) -> ProduceError {
         ProduceError { code, text: None }
     }
 }
@@ -88,8 +88,8 @@ pub(super) async fn append_request(
     let acks = request.acks;
     let request_error = match acks {
         -1..=1 if request.transactional_id.is_none() => None,
-        -1..=1 => Some(Kafka::TransactionalIdAuthorizationFailed),
-        _ => Some(Kafka::InvalidRequiredAcks),
+        -1..=1 => Some(ResponseError::TransactionalIdAuthorizationFailed),
+        _ => Some(ResponseError::InvalidRequiredAcks),
     };
     // The request's timeout applies only to replication. The local disk gets the records in any
     // case.
@@ -153,16 +153,22 @@ async fn append_partition(
     let check = || batch::batches(sent, Origin::Producer, &limits);
     let checked = thread.run(Work { kind: "crc32c", bytes }, check).await;
     let batch = match checked {
-        Ok(mut batches) => batches.pop().ok_or(Kafka::CorruptMessage)?,
+        Ok(mut batches) => batches.pop().ok_or(ResponseError::CorruptMessage)?,
         Err(error) => {
-            let code = Kafka::try_from_code(error.code()).unwrap_or(Kafka::CorruptMessage);
+            let code =
+                ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::CorruptMessage);
             emit_rejection(broker, &replica.place, code, "bad_batch");
             return Err(ProduceError { code, text: Some(limits.explain(error, bytes)) });
         }
     };
     if version < ZSTD_SINCE && batch.codec() == Some(Codec::Zstd) {
-        emit_rejection(broker, &replica.place, Kafka::UnsupportedCompressionType, "early_zstd");
-        return Err(Kafka::UnsupportedCompressionType.into());
+        emit_rejection(
+            broker,
+            &replica.place,
+            ResponseError::UnsupportedCompressionType,
+            "early_zstd",
+        );
+        return Err(ResponseError::UnsupportedCompressionType.into());
     }
     let records = u64::try_from(batch.header().count).unwrap_or(0);
     let appended = replica.append(thread, acks, batch.into_retained(bytes, total_bytes)).await;
@@ -187,7 +193,7 @@ async fn append_partition(
     Ok(WaitingBatch { replica, appended, pending: pending.clone(), part, waiter_key })
 }
 
-fn emit_rejection(broker: &Broker, place: &PartitionId, code: Kafka, why: &'static str) {
+fn emit_rejection(broker: &Broker, place: &PartitionId, code: ResponseError, why: &'static str) {
     broker.host.emit(Event::Refused { place: place.clone(), code: code.code(), why });
 }
 
@@ -234,7 +240,7 @@ impl Produce {
                 // An unknown producer resets its state if the log start offset shows that its
                 // records were deleted. Otherwise it retries.
                 let start = match code {
-                    Kafka::UnknownProducerId => {
+                    ResponseError::UnknownProducerId => {
                         let replica = broker.replicas.get(topic, part.partition);
                         replica.map_or(0, |replica| replica.log.start())
                     }
@@ -255,7 +261,7 @@ impl Produce {
         broker: &Broker,
         thread: &Thread,
         mut waiting: WaitingBatch,
-    ) -> Result<(i64, i64), Kafka> {
+    ) -> Result<(i64, i64), ResponseError> {
         let waiter_key = waiting.waiter_key.take();
         let WaitingBatch { replica, appended, part, .. } = &waiting;
         let acknowledged = match self.pending.outcome(*part) {
@@ -263,20 +269,21 @@ impl Produce {
                 let end = replica.with_partition(|partition| partition.watermark());
                 match broker.watermarks.update(thread, &replica.place, end).await {
                     Ok(()) => replica.acknowledge(*appended, self.acks),
-                    Err(_) => Err((Kafka::KafkaStorageError, "watermark_not_noted")),
+                    Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
                 }
             }
             Some(WaitOutcome::LeadershipLost) => {
                 let deleted =
                     replica.with_partition(|partition| partition.check_leader_epoch(-1)).err();
-                let deleted = deleted.filter(|code| *code == Kafka::UnknownTopicOrPartition);
-                Err((deleted.unwrap_or(Kafka::NotLeaderOrFollower), "leads_no_more"))
+                let deleted =
+                    deleted.filter(|code| *code == ResponseError::UnknownTopicOrPartition);
+                Err((deleted.unwrap_or(ResponseError::NotLeaderOrFollower), "leads_no_more"))
             }
             None => {
                 if let Some(waiter_key) = waiter_key {
                     replica.expire_waiter(waiter_key);
                 }
-                Err((Kafka::RequestTimedOut, "timed_out"))
+                Err((ResponseError::RequestTimedOut, "timed_out"))
             }
         };
         if let Err((code, why)) = acknowledged {

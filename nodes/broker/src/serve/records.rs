@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Mono;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -22,7 +22,7 @@ use crate::server::Broker;
 const HIGH_WATERMARK: i64 = -1;
 
 /// A replica and its new log start offset, which its followers may not have applied yet.
-type LocalDeletion = Result<(Arc<Replica>, i64), Kafka>;
+type LocalDeletion = Result<(Arc<Replica>, i64), ResponseError>;
 
 /// Handles DeleteRecords.
 pub(super) async fn delete(
@@ -63,11 +63,11 @@ async fn delete_locally(replica: Arc<Replica>, offset: i64) -> LocalDeletion {
     let visible = replica.with_partition(|partition| partition.visible_end())?;
     let start = if offset == HIGH_WATERMARK { visible } else { offset };
     if !(0..=visible).contains(&start) {
-        return Err(Kafka::OffsetOutOfRange);
+        return Err(ResponseError::OffsetOutOfRange);
     }
     match replica.log.advance_start(start).await {
         Ok(()) => Ok((replica, start)),
-        Err(_) => Err(Kafka::KafkaStorageError),
+        Err(_) => Err(ResponseError::KafkaStorageError),
     }
 }
 
@@ -85,7 +85,9 @@ async fn wait_for_followers(
     let out = DeleteRecordsPartitionResult::default();
     match low {
         Ok((low, start)) if low >= start => out.with_low_watermark(low),
-        Ok((low, _)) => out.with_low_watermark(low).with_error_code(Kafka::RequestTimedOut.code()),
+        Ok((low, _)) => {
+            out.with_low_watermark(low).with_error_code(ResponseError::RequestTimedOut.code())
+        }
         Err(code) => out.with_low_watermark(-1).with_error_code(code.code()),
     }
 }

@@ -76,7 +76,7 @@ macro_rules! for_all_messages {
 
         /// The versions that `kafka-protocol` supports.
         fn known(key: ApiKey) -> VersionRange {
-            match key { $(ApiKey::$key => $body::VERSIONS_PER_PAGE,)+ other => panic!("{other:?}") }
+            match key { $(ApiKey::$key => $body::VERSIONS,)+ other => panic!("{other:?}") }
         }
 
         #[test]

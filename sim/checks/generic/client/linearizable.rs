@@ -29,7 +29,7 @@ use crate::generic::client::history::{ByClientKind, Level};
 
 pub const WORD: CheckDefinition = always(
     "for each key, some sequential order of its operations respects real time and explains \
-         every response",
+     every response",
     |argument| ByClientKind::<Linearizable>::make(argument, Level::Linearizable),
 );
 

@@ -65,7 +65,7 @@ impl<'a> View<'a> {
     }
 
     /// Converts to the [`Op`] that the crate's other checkers use, with `n` as its id.
-    pub(crate) fn to_op<A>(&self, action: A) -> Op<A> {
+    pub(crate) fn as_op<A>(&self, action: A) -> Op<A> {
         let call = self.op.call;
         let ret = self.ret;
         let status = self.status;

@@ -159,11 +159,11 @@ impl<'a> HistoryReader<'a> {
             None if self.saw_jsonl_line => Ok(()),
             None => Err(self.file_error(
                 "no history found; expected one history per line (see `judge --help` for the \
-                     formats)",
+                 formats)",
             )),
             Some(recording) if require_complete && !recording.whole() => Err(self.file_error(
                 "the file ends inside a map or list; use `--watch --idle 1` to check the \
-                         incomplete history",
+                 incomplete history",
             )),
             Some(recording) if recording.events() == 0 => {
                 Err(self.file_error("no history found: no client invokes an operation"))

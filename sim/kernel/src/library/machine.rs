@@ -72,7 +72,7 @@ impl Library {
             if !name.starts_with(MEASURED) {
                 let text = format!(
                     "`{name}` is not a file of measured CPU costs; expected a name of the \
-                         form `{MEASURED}*`"
+                     form `{MEASURED}*`"
                 );
                 return Err(problem(&profile, "profile.measured", text));
             }

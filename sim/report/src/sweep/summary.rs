@@ -287,7 +287,7 @@ impl Summary<'_> {
             let all = grouped(self.seeds.count());
             let line = format!(
                 "out of time: the limit ci.seconds = {limit} was reached after {done} of \
-                     {all} seeds"
+                 {all} seeds"
             );
             let rest = match t.too_few_seeds(&self.scenario) {
                 true => format!(", but ci.seeds requires {}", grouped(self.scenario.ci.seeds)),

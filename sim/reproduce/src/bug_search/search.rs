@@ -69,7 +69,7 @@ impl<'a> Search<'a> {
         if range_length == 0 {
             let text = format!(
                 "cannot split seeds {start}..{end} into {RANGES} ranges; give a larger \
-                     --seeds range"
+                 --seeds range"
             );
             return Err(Error::usage(text));
         }

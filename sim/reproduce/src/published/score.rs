@@ -129,7 +129,7 @@ fn score(
             let value = &row.value;
             let text = format!(
                 "{place}: claim.value: `{value}` does not match the unit of `{name}`, which \
-                     is {unit}"
+                 is {unit}"
             );
             return Err(Error::data(text));
         }

@@ -60,7 +60,7 @@ fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> 
     match overrides.millis(&["fetch.timeout.ms", KEY], defaults.election.min)? {
         ..650 => Err(format!(
             "a fetch timeout below 650 ms cannot be simulated, because an idle fetch takes \
-                 {FETCH_WAIT_MS} ms"
+             {FETCH_WAIT_MS} ms"
         )),
         fetch => Ok(timing(fetch)),
     }

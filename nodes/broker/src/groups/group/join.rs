@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use host::Mono;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
 use super::super::entry::{Entry, MemberMetadata};
 use super::{Effects, Group, GroupMemberIdentity, GroupResponse, Member, Phase, Ticket};
@@ -39,14 +39,14 @@ impl Group {
         ticket: Ticket,
         (protocol_type, mut metadata): (&Label, MemberMetadata),
         (new_id, member_id_required): (Label, bool),
-    ) -> Result<Effects, Kafka> {
+    ) -> Result<Effects, ResponseError> {
         if metadata.id.is_empty()
             && let Some(instance_id) = &metadata.instance_id
             && let Some(old_id) = self.static_member_id(instance_id).cloned()
         {
             metadata.id = old_id.clone();
             if !self.is_compatible(protocol_type, &metadata) {
-                return Err(Kafka::InconsistentGroupProtocol);
+                return Err(ResponseError::InconsistentGroupProtocol);
             }
             return Ok(self.replace_static_member(
                 now,
@@ -56,7 +56,7 @@ impl Group {
             ));
         }
         if !self.is_compatible(protocol_type, &metadata) {
-            return Err(Kafka::InconsistentGroupProtocol);
+            return Err(ResponseError::InconsistentGroupProtocol);
         }
         let is_new = if metadata.id.is_empty() {
             if member_id_required && metadata.instance_id.is_none() {
@@ -85,7 +85,7 @@ impl Group {
         if (is_new && self.members.len() >= MAX_MEMBERS)
             || others_size + metadata.protocols_size() > MAX_METADATA_BYTES
         {
-            return Err(Kafka::GroupMaxSizeReached);
+            return Err(ResponseError::GroupMaxSizeReached);
         }
         if self.members.is_empty() {
             self.protocol_type = protocol_type.clone();
@@ -122,7 +122,7 @@ impl Group {
         let assignment = std::mem::take(&mut member.metadata.assignment);
         member.metadata = MemberMetadata { assignment, ..metadata };
         let superseded = member.join_waiter.replace(ticket);
-        effects.respond(superseded, GroupResponse::Rejected(Kafka::RebalanceInProgress));
+        effects.respond(superseded, GroupResponse::Rejected(ResponseError::RebalanceInProgress));
         if let Phase::Joining { deadline, initial_delay_end: Some(initial_delay_end) } =
             &mut self.phase
             && is_new
@@ -146,7 +146,7 @@ impl Group {
         let mut effects = Effects::default();
         let Some(previous) = self.members.remove(old_id) else { return effects };
         for waiter in [previous.join_waiter, previous.log_waiter, previous.sync_waiter] {
-            effects.respond(waiter, GroupResponse::Rejected(Kafka::FencedInstanceId));
+            effects.respond(waiter, GroupResponse::Rejected(ResponseError::FencedInstanceId));
         }
         let id = metadata.id.clone();
         let was_leader = self.leader == *old_id;
@@ -161,8 +161,12 @@ impl Group {
             let metadata = self.members[&id].metadata.clone();
             let group = self.name.clone();
             let generation = self.generation;
-            effects.log =
-                Some(Entry::Reseat { group, generation, from: old_id.clone(), seat: metadata });
+            effects.log = Some(Entry::ReplaceMember {
+                group,
+                generation,
+                from: old_id.clone(),
+                seat: metadata,
+            });
             // The member receives its new id once the entry is in the log.
             if let Some(member) = self.members.get_mut(&id) {
                 member.log_waiter = Some(ticket);

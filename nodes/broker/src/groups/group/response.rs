@@ -2,7 +2,7 @@
 //! are independent of the wire format. The requests themselves are methods of `Group`.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::ResponseError;
 
 use super::super::entry::Entry;
 use crate::coding::Label;
@@ -20,7 +20,7 @@ pub(crate) enum GroupResponse {
     /// The member's assignment.
     Assignment(Bytes),
     /// The request failed with this error.
-    Rejected(Kafka),
+    Rejected(ResponseError),
 }
 
 /// The result of a successful JoinGroup request.

@@ -73,7 +73,11 @@ impl HistoryCheck {
             Err(why) => {
                 let advice =
                     "; for a system that does not promise fresh reads, use --allow-stale-reads";
-                let advice = if why.contains("not checked for being") { advice } else { "" };
+                let advice = if why.contains("does not support the consistency level") {
+                    advice
+                } else {
+                    ""
+                };
                 let text = format!("the clients' history cannot be checked: {why}{advice}");
                 self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
                 return Conclusion::Holds;

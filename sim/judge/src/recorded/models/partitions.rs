@@ -46,7 +46,7 @@ pub(super) fn check(
                 id,
                 status,
                 client: Some(format!("{process} {since}")),
-                ..view.to_op(action)
+                ..view.as_op(action)
             });
         }
     }

@@ -85,10 +85,10 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
                 .ok_or_else(|| view.op.invalid_op_error("a cas must take [old new]"))?;
             let compared = view.status == Status::Fail && case.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));
-            let op = view.to_op(Action::Cas(old.clone(), new.clone(), Some(done)));
+            let op = view.as_op(Action::Cas(old.clone(), new.clone(), Some(done)));
             return Ok(if compared { Op { status: Status::Ok, ..op } } else { op });
         }
         f => Action::Cas(Datum::Bool(f == "release"), Datum::Bool(f == "acquire"), Some(true)),
     };
-    Ok(view.to_op(action))
+    Ok(view.as_op(action))
 }
