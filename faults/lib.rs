@@ -6,6 +6,19 @@
 //!
 //! A fault's description for the timeline is hashed into the run's digest, so changing that text
 //! changes digests.
+//!
+//! # Example
+//!
+//! This scenario entry kills the leader's process 1 to 3 s into the load phase, and restarts it 0.5
+//! to 2 s later. The seed picks a value from each range.
+//!
+//! ```toml
+//! [[fault]]
+//! kind = "crash"
+//! on = "leader"
+//! when = "1s..3s"
+//! lasts = "500ms..2s"
+//! ```
 
 use std::sync::Arc;
 

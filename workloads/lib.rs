@@ -12,6 +12,19 @@
 //!
 //! A workload issues requests through the node's client library and records each request and
 //! response on the client's host. It does not depend on faults or checks.
+//!
+//! # Example
+//!
+//! This scenario entry has ten clients write 1 KB values to the store, with a pause between writes:
+//!
+//! ```toml
+//! [[workload]]
+//! kind = "kv_write"
+//! clients = 10
+//! value = "1KB"
+//! count = 2000
+//! think = "10ms..30ms"
+//! ```
 
 #[macro_use]
 mod macros;

@@ -15,6 +15,18 @@
 //! A check observes events and never changes the run. Its core is a small state machine over plain
 //! numbers, so it can be tested without a cluster. Nodes are indices in the code and `n1`, `n2` ...
 //! in violation texts.
+//!
+//! # Example
+//!
+//! A scenario names its checks in the `[check]` table:
+//!
+//! ```toml
+//! [check]
+//! always = ["election_safety", "acked_durable"]    # must hold at all times
+//! eventually = ["leader_within(2s)", "converged"]  # must hold within `settle`
+//! sometimes = ["leader_changed"]                   # at least one seed of a sweep must reach it
+//! min_acks = 500                                   # a run with fewer acks is vacuous
+//! ```
 
 #[macro_use]
 mod macros;

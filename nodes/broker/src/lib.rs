@@ -8,6 +8,20 @@
 //! use a different design, a setting in `config` selects it.
 //!
 //! Not supported: transactions, quotas, authentication, topic compaction.
+//!
+//! # Example
+//!
+//! The same broker serves real Kafka clients and runs in simulation:
+//!
+//! ```sh
+//! # Start one real broker. In a second terminal, produce and consume with kcat.
+//! cargo real broker --me 1 --peers 127.0.0.1:7001 --clients 127.0.0.1:9092 --data b1
+//! kcat -b 127.0.0.1:9092 -P -t orders < lines.txt
+//! kcat -b 127.0.0.1:9092 -C -t orders -e
+//!
+//! # Simulate five brokers under every kind of fault.
+//! cargo wavetank sweep swarm_broker --seeds 0..20
+//! ```
 
 mod api;
 mod batch;

@@ -9,6 +9,28 @@
 //!
 //! Not supported: commands, clients and snapshots. The log holds only the entries that leaders
 //! append themselves.
+//!
+//! # Example
+//!
+//! In this scenario, five servers start together and elect a leader:
+//!
+//! ```toml
+//! title = "Five servers elect a leader"
+//! profile = "ssd_lan"
+//! boot = "0ns"
+//! duration = "10s"
+//!
+//! [cluster]
+//! node = "elector"
+//! hosts = 5
+//!
+//! [[workload]]
+//! kind = "await_leader"
+//! lasts = "2s"
+//!
+//! [check]
+//! always = ["election_safety"]
+//! ```
 
 pub mod config;
 pub mod event;

@@ -20,6 +20,18 @@
 //! only if a majority of its replicas keeps power. As in the modelled system, partition logs are
 //! fsynced when a checkpoint requires it. With one replica, a power loss discards everything
 //! written since then.
+//!
+//! # Example
+//!
+//! A built-in scenario streams rows into the grid:
+//!
+//! ```sh
+//! # Load a million rows, at a scale of 1:20.
+//! cargo wavetank run stream_5000x4_index_before
+//!
+//! # Load all twenty million.
+//! cargo wavetank run stream_5000x4_index_before --set scale=1
+//! ```
 
 mod call;
 mod checkpoint;

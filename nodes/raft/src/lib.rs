@@ -9,6 +9,30 @@
 //! `apply` -> response to the proposer.
 //!
 //! Not supported: follower reads.
+//!
+//! # Example
+//!
+//! This node starts one group, proposes a command and shuts down. A real application passes its own
+//! [`StateMachine`] instead of [`Stateless`].
+//!
+//! ```no_run
+//! use bytes::Bytes;
+//! use host::{Host, Members};
+//! use raft_driver::{Config, StateMachine, Stateless};
+//!
+//! const GROUP: u32 = 1;
+//!
+//! async fn run(host: Host, config: Config, members: Members) -> std::io::Result<()> {
+//!     let machine = |_group: u32| -> Box<dyn StateMachine> { Box::new(Stateless) };
+//!     let raft = raft_driver::start(&host, &config, &members, &[GROUP], machine).await?;
+//!     match raft.propose(GROUP, b"put", Bytes::from_static(b"value")).await {
+//!         Ok(applied) => println!("applied at index {}", applied.index),
+//!         // The error is `NotLeader` until this node has won an election.
+//!         Err(error) => eprintln!("the proposal failed: {error}"),
+//!     }
+//!     raft.stop().await
+//! }
+//! ```
 
 mod apply;
 mod boot;

@@ -6,6 +6,30 @@
 //!
 //! [`run`] runs a node and is called at each boot; [`client::Client`] is its client. Not supported:
 //! watches, multi-key transactions.
+//!
+//! # Example
+//!
+//! A client writes a key and reads it back:
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use bytes::Bytes;
+//! use host::{Host, Members};
+//! use store::client::{Client, GetResult, Outcome};
+//!
+//! async fn put_and_get(host: Host, members: Members) {
+//!     let client_id = 1;
+//!     let op_id = 1;
+//!     let timeout = Duration::from_secs(5);
+//!     let mut client = Client::new(host, members, client_id);
+//!     let outcome = client.put(b"mode", op_id, Bytes::from_static(b"fast"), timeout).await;
+//!     assert!(matches!(outcome, Outcome::Ok { .. }));
+//!     if let GetResult::Value { version, value, .. } = client.get(b"mode", timeout).await {
+//!         println!("version {version}: {value:?}");
+//!     }
+//! }
+//! ```
 
 mod batch;
 mod buffers;

@@ -7,6 +7,28 @@
 //! A power loss discards everything that was not fsynced, except for prefixes that the caller
 //! chooses: one of each file's changes, optionally ending in garbage, and one of the directory
 //! changes.
+//!
+//! # Example
+//!
+//! A new file whose directory was not fsynced survives a process crash, but not a power loss:
+//!
+//! ```
+//! use host::{Class, OpenMode};
+//! use test_machine::{LOSE_ALL, TestMachine, poll_once};
+//!
+//! let machine = TestMachine::new();
+//! let host = machine.host();
+//! let write = async {
+//!     let file = host.disk().open("log", OpenMode::Fresh).await?;
+//!     file.append(Class("log"), b"entry".to_vec().into()).await?;
+//!     file.sync(Class("log")).await
+//! };
+//! poll_once(write).expect("the disk does not block")?;
+//!
+//! assert_eq!(machine.after_loss(None).files()["log"], b"entry");
+//! assert!(machine.after_loss(Some(LOSE_ALL)).files().is_empty());
+//! # Ok::<(), std::io::Error>(())
+//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};

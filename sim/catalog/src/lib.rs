@@ -7,6 +7,21 @@
 //! A node's futures are compiled in the crate that registers it. Registering them here instead of
 //! in `sim/main.rs` means that a change to the command line or to a scenario does not recompile
 //! them.
+//!
+//! # Example
+//!
+//! A program starts from the built-in code, and adds its own scenarios and profiles:
+//!
+//! ```no_run
+//! # const SCENARIO: &str = "";
+//! # const PROFILE: &str = "";
+//! let mut registry = catalog::registry();
+//! assert!(registry.node("store").is_some());
+//!
+//! // Each entry is a name and the text of a TOML file, usually from `include_str!`.
+//! registry.scenarios.push(("my_outage", SCENARIO));
+//! registry.profiles.push(("my_hardware", PROFILE));
+//! ```
 
 use seed::registry::{Boot, Definition, Registry, node};
 

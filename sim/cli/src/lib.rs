@@ -3,6 +3,23 @@
 //! Each command is one file in `commands`, with its clap arguments and a function that returns an
 //! exit code. The function passes the arguments to a library, usually `kernel`, and renders the
 //! typed result with `report`. Results go to stdout and diagnostics to stderr.
+//!
+//! # Example
+//!
+//! A program gets the whole command line by passing its registry to [`main`].
+//! `sim/examples/primary_backup` is a complete example.
+//!
+//! ```no_run
+//! use kernel::registry::Registry;
+//!
+//! let registry = Registry {
+//!     // Add your nodes, workloads, faults, checks, scenarios and profiles here.
+//!     home: "simulation",
+//!     program: "cargo run --release --",
+//!     ..Registry::default()
+//! };
+//! std::process::exit(cli::main(registry));
+//! ```
 
 #[cfg(not(madsim))]
 compile_error!(

@@ -11,6 +11,26 @@
 //! even in `Drop`.
 //!
 //! By design, the interface has no feature that only one backend could provide.
+//!
+//! # Example
+//!
+//! This function appends a record and makes it durable. It runs unchanged on both backends:
+//!
+//! ```no_run
+//! use host::{Class, Host, OpenMode};
+//!
+//! const LOG: Class = Class("log");
+//!
+//! async fn append_durably(host: &Host, record: Vec<u8>) -> std::io::Result<u64> {
+//!     let disk = host.disk();
+//!     let file = disk.open("log", OpenMode::CreateIfMissing).await?;
+//!     let offset = file.append(LOG, record.into()).await?;
+//!     file.sync(LOG).await?;
+//!     // A new file's directory entry needs its own fsync.
+//!     disk.sync_dir().await?;
+//!     Ok(offset)
+//! }
+//! ```
 
 /// The former name of [`backend`].
 #[doc(hidden)]

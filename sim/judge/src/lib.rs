@@ -7,6 +7,21 @@
 //! command for histories recorded elsewhere. The formats of other tools, further models and
 //! transactions are in `recorded`. Not supported: weaker models such as sequential or causal
 //! consistency.
+//!
+//! # Example
+//!
+//! A read that starts after a write has completed must not return the old value:
+//!
+//! ```
+//! let history = judge::parse(
+//!     r#"{"id": "stale read", "model": "register", "init": 0, "ops": [
+//!         {"id": 1, "client": "a", "f": "write", "in": [7], "call": 1, "ret": 2, "status": "ok"},
+//!         {"id": 2, "client": "b", "f": "read", "out": 0, "call": 3, "ret": 4, "status": "ok"}
+//!     ]}"#,
+//! )?;
+//! assert_eq!(history.judge(judge::BUDGET).verdict, judge::Ruling::Violated);
+//! # Ok::<(), String>(())
+//! ```
 
 mod account;
 mod datum;

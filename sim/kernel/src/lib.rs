@@ -8,6 +8,26 @@
 //!
 //! The `seed` crate runs one seed. Its modules are re-exported here, so a program that adds a node,
 //! workload, fault or check needs only this crate.
+//!
+//! # Example
+//!
+//! This function runs 100 seeds of the scenario `leader_crash` and asserts that all of them pass.
+//! The example in [`sweep`] also builds the registry.
+//!
+//! ```no_run
+//! use kernel::registry::Registry;
+//! use kernel::session::Session;
+//! use kernel::sweep::{Sweep, SweepConfig};
+//!
+//! fn sweep_leader_crash(registry: Registry) -> Result<(), Box<dyn std::error::Error>> {
+//!     let session = Session::new(kernel::run::leak(registry));
+//!     let mut config = SweepConfig::new("leader_crash");
+//!     config.seeds = Some(0..100);
+//!     let result = Sweep::new(&session, config)?.run()?;
+//!     assert_eq!(result.tally.passed(), 100);
+//!     Ok(())
+//! }
+//! ```
 
 pub use seed::{
     Time, check, digest, doc, draw, event, evidence, fault, history, model, observe, outcome, plan,

@@ -9,6 +9,31 @@
 //!
 //! Threads switch only at syscalls, so races between two syscalls are not found. Only Linux on
 //! x86-64 is supported.
+//!
+//! # Example
+//!
+//! This scenario cuts the power to redis between two fsyncs, and checks for lost writes:
+//!
+//! ```toml
+//! title = "redis fsyncs its log once a second, and the power fails between two fsyncs"
+//! profile = "ssd_lan"
+//!
+//! [cluster]
+//! program = ["redis-server", "--protected-mode", "no", "--appendonly", "yes"]
+//! hosts = 1
+//!
+//! [[workload]]
+//! kind = "wire_put"
+//! count = 2000
+//!
+//! [[fault]]
+//! kind = "power_loss"
+//! when = "1s..3s"
+//! lasts = "500ms"
+//!
+//! [check]
+//! always = ["acked_durable"]
+//! ```
 
 mod address;
 mod alarm;

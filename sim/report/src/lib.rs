@@ -3,6 +3,21 @@
 //!
 //! Results go to stdout; progress and diagnostics go to stderr. The crate is internal to the
 //! command-line tools, and its API may change in any version.
+//!
+//! # Example
+//!
+//! A [`layout::Layout`] is built once, and rendered both as terminal text and as HTML:
+//!
+//! ```no_run
+//! use report::layout::{Layout, Part};
+//! use report::terminal::Paint;
+//!
+//! let mut layout = Layout::new("Election timeouts");
+//! layout.section("Result", [Part::Text("A timeout of 1 s is stable.".to_string())]);
+//! print!("{}", layout.text(Paint::stdout()));
+//! layout.write(std::path::Path::new("timeouts.html"))?;
+//! # Ok::<(), kernel::error::Error>(())
+//! ```
 
 pub mod cause;
 pub mod chart;

@@ -8,6 +8,26 @@
 //!
 //! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The hardware models
 //! are in `model`; they are pure and property-tested.
+//!
+//! # Example
+//!
+//! A seed determines its run, so two runs of a deterministic node have the same digest:
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use seed::registry::Registry;
+//! use seed::run::{Options, run};
+//! use seed::scenario::Scenario;
+//!
+//! fn run_twice(scenario: &Arc<Scenario>, registry: &'static Registry) -> Result<(), String> {
+//!     let options = Options::seed(7);
+//!     let first = run(scenario, registry, &options)?;
+//!     let second = run(scenario, registry, &options)?;
+//!     assert_eq!(first.digest, second.digest);
+//!     Ok(())
+//! }
+//! ```
 
 #[cfg(not(madsim))]
 compile_error!(

@@ -7,6 +7,20 @@
 //! a [`Layout`](report::layout::Layout) or as JSON.
 //!
 //! This crate is internal to the command line. Its interface may change in any version.
+//!
+//! # Example
+//!
+//! These commands measure three hosts, and choose timeouts that survive a disk stall of 1 s:
+//!
+//! ```sh
+//! # On the peers db2 and db3:
+//! wavetank probe --listen
+//!
+//! # On the first host:
+//! wavetank probe /var/lib/etcd --peer db2 db3 --out mine.toml
+//! wavetank tune --profile mine.toml --value 10KB --rate 500/s --members 3 \
+//!     --now heartbeat=100ms,election=1s --survive 'disk_stall 1s'
+//! ```
 
 pub mod compare;
 pub mod machine;
