@@ -106,7 +106,7 @@ fn sigint_saves_partial_results_despite_a_stalled_peer_and_overwrites_no_profile
         assert_eq!((code, is_empty(&dir)), (Some(130), true));
         fs::read_to_string(&file).unwrap_or_default()
     };
-    let origins = ["timers, in", "syncs after", "round trips to 127"];
+    let origins = ["timers, in", "fsyncs after", "round trips to 127"];
     // The signal does not wait for a stalled machine to finish measuring, so try up to three times.
     let mut tries = (0..3).map(|_| (fs::remove_file(&file), interrupted()).1);
     let profile = tries.find(|text| origins.iter().all(|origin| text.contains(origin))).unwrap();
@@ -125,8 +125,16 @@ fn report_and_trace_overwrite_their_own_kind_of_file_but_not_a_profile() {
         run(&format!("leader_crash --report {report} --perfetto {trace} --set count=20"));
     }
     fs::write(&profile, "[cores]\nvalue = \"2\"\n").unwrap();
-    assert_exits_with(&["run", "leader_crash", "--report", &profile], 64, "name another");
-    assert_exits_with(&["run", "leader_crash", "--perfetto", &profile], 64, "name another");
+    assert_exits_with(
+        &["run", "leader_crash", "--report", &profile],
+        64,
+        "choose another output path",
+    );
+    assert_exits_with(
+        &["run", "leader_crash", "--perfetto", &profile],
+        64,
+        "choose another output path",
+    );
 }
 
 #[test]
@@ -134,9 +142,9 @@ fn probe_errors_report_their_cause() {
     let scratch_dir = scratch("probe-wrong");
     let dir = scratch_dir.to_str().unwrap();
     let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
-    assert_exits_with(&["probe"], 64, "name a folder");
+    assert_exits_with(&["probe"], 64, "give a directory");
     assert_exits_with(&["probe", dir, "--time", "10"], 64, "\"10s\"");
-    assert_exits_with(&["probe", dir, "--bytes", "900000GB"], 74, "no room");
+    assert_exits_with(&["probe", dir, "--bytes", "900000GB"], 74, "not enough space");
     assert_exits_with(&["probe", &format!("{dir}/none")], 74, "No such file");
     assert_exits_with(
         &["probe", dir, "--peer", &silent_peer.local_addr().unwrap().to_string()],
@@ -159,7 +167,7 @@ fn external_measurements_are_imported_in_their_original_encoding() {
         "{report}"
     );
     assert!(
-        report["stands_out"][0].as_str().unwrap().starts_with("Syncs of 40 ms at p99"),
+        report["stands_out"][0].as_str().unwrap().starts_with("The p99 fsync latency is 40 ms"),
         "{report}"
     );
 }

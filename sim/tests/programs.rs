@@ -145,7 +145,7 @@ fn unsupported_syscall_does_not_pass() {
     let output = wavetank(&["run", &path, "--seed", "1"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(6), "{stdout}");
-    assert!(stdout.contains("`quotactl`, which has no answer here"), "{stdout}");
+    assert!(stdout.contains("makes the unsupported syscall `quotactl`"), "{stdout}");
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn command_must_succeed_after_the_heal() {
     let output = wavetank(&["run", &path, "--seed", "1"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{stdout}");
-    assert!(stdout.contains("fails on c1 with 1"), "{stdout}");
+    assert!(stdout.contains("fails on c1 with exit code 1"), "{stdout}");
 }
 
 #[test]
@@ -170,8 +170,8 @@ fn program_that_cannot_run_is_rejected_before_the_run() {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o644)).unwrap();
     for (program, expected) in [
         ("no-such-program".to_string(), "there is no program `no-such-program`"),
-        (text.display().to_string(), "is neither a program of Linux nor a script"),
-        (script.display().to_string(), "may not be executed; `chmod +x "),
+        (text.display().to_string(), "is neither a Linux executable nor a script"),
+        (script.display().to_string(), "is not executable; run `chmod +x "),
     ] {
         let output = wavetank(&["storm", "--speaks", "redis", "--port", "1", "--", &program]);
         let stderr = String::from_utf8(output.stderr).unwrap();

@@ -212,11 +212,11 @@ fn file_of_another_kind_is_not_overwritten() {
 #[test]
 fn unwritable_file_is_an_error() {
     let lines = [
-        "run leader_crash --report no/such/folder",
+        "run leader_crash --report Cargo.toml/x",
         "run leader_crash --report sim",
-        "run leader_crash --perfetto no/such/folder",
+        "run leader_crash --perfetto Cargo.toml/x",
         "run cold_start_elects --perfetto /dev/full",
-        "sweep leader_crash --report no/such/folder",
+        "sweep leader_crash --report Cargo.toml/x",
     ];
     for line in lines {
         let output = run_line(line);

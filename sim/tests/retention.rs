@@ -19,7 +19,7 @@ fn log_start_changes(line: &str) -> Vec<String> {
     let output = wavetank(&arguments.split(' ').collect::<Vec<_>>());
     assert!(output.status.success(), "{line}: {output:?}");
     let text = String::from_utf8(output.stdout).expect("UTF-8");
-    text.lines().filter(|line| line.contains(" begins at ")).map(String::from).collect()
+    text.lines().filter(|line| line.contains(" now starts at offset ")).map(String::from).collect()
 }
 
 #[test]

@@ -133,7 +133,7 @@ fn seed_of(line: &Value) -> u64 {
 fn single_worker_death_does_not_affect_results() {
     let run = sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert_eq!(run.stderr.matches("(signal 6: SIGABRT); tried once more").count(), 1);
+    assert_eq!(run.stderr.matches("(signal 6: SIGABRT); retrying once").count(), 1);
     assert_eq!(&run.seeds, baseline());
 }
 
@@ -374,7 +374,7 @@ fn full_disk_stops_the_sweep_and_keeps_written_results() {
     assert_eq!(output.status.code(), Some(74), "{output:?}");
     let saved = result_count(&out);
     let total = seeds().trim_start_matches("0..").to_string();
-    let expected = format!("{saved} of {total} seeds are kept");
+    let expected = format!("{saved} of {total} seeds are saved");
     assert!(saved > 0 && text.contains(&expected), "{saved}: {text}");
     assert_eq!(results(&out).last(), Some(&b'\n'), "the results end with a partial line");
     let output = swarm(&out, &["--resume"]).output().unwrap();
