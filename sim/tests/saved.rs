@@ -87,7 +87,7 @@ fn file_without_a_history_is_rejected() {
         for format in ["human", "json"] {
             let output = command(&dir, &["judge", name, "--format", format]).output().unwrap();
             let stderr = String::from_utf8(output.stderr).unwrap();
-            let prefix = format!("error: {name}: it holds no history; ");
+            let prefix = format!("error: {name}: no history found; ");
             assert_eq!(
                 (output.status.code(), stderr.starts_with(&prefix)),
                 (Some(65), true),
@@ -107,6 +107,6 @@ fn multi_line_history_is_reported_once() {
         let output = command(&dir, &["judge", "spread"]).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!((output.status.code(), stderr.lines().count()), (Some(65), 1), "{stderr}");
-        assert!(stderr.contains(": a history that goes on over several lines; "), "{stderr}");
+        assert!(stderr.contains(": the history spans several lines, "), "{stderr}");
     }
 }

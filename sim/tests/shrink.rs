@@ -170,7 +170,7 @@ fn saved_plan_with_an_injected_bug_must_fail() {
     fs::write(&path, plan.replace("class = \"", "class = \"un")).unwrap();
     let (code, _, stderr) = sweep("swarm");
     assert_eq!(code, 65);
-    assert!(stderr.contains("expect.class: no class of failure `unsafety`"), "{stderr}");
+    assert!(stderr.contains("expect.class: unknown failure class `unsafety`"), "{stderr}");
     assert_eq!(sweep("leader_crash").0, 0);
 
     // A plan from another source version may not even parse. The sweep reports that and continues.

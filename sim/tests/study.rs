@@ -98,7 +98,10 @@ fn interrupted_study_resumes_with_the_same_results() {
     assert!((10..48).contains(&finished_runs), "{finished_runs}");
     let output = study(&interrupted_dir, &small).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(message.contains("of 48 runs are there already"), "{message}");
+    assert!(
+        message.contains("reusing stored results for ") && message.contains(" of 48 runs"),
+        "{message}"
+    );
     let uninterrupted = study(&reference_dir, &[&small[..5], &["2"]].concat());
     assert_eq!(stdout(&output), stdout(&{ uninterrupted }.output().unwrap()));
     for file in ["results.jsonl", "map.svg", "envelope.json"] {
@@ -117,7 +120,8 @@ fn plan_and_puts(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), Stri
     let scenario = "slow_links_tempt_voters";
     let output = command(root(), &["show", scenario, "--seed", "3", "--set", &set]).output();
     let shown = stdout(&output.unwrap());
-    let plan = shown.lines().skip_while(|l| *l != "seed 3 draws").map(str::to_string).collect();
+    let plan =
+        shown.lines().skip_while(|l| *l != "sampled for seed 3").map(str::to_string).collect();
     let arguments = ["run", scenario, "--seed", "3", "--set", &set, "--trace", "full", "--no-cure"];
     let text = stdout(&command(root(), &arguments).output().unwrap());
     let mut puts = BTreeMap::new();
@@ -153,11 +157,11 @@ fn invalid_arguments_are_rejected() {
     let cases: [(&[&str], i32, &str); 9] = [
         (&["--set", "election_timeot=1s..2s"], 64, "did you mean `election_timeout`?"),
         (&["--set", "election_timeout=1s..2x"], 65, "cell election_timeout=1s..2x heartbeat=25ms"),
-        (&["--set", "cluster.config.heartbeat=5ms"], 64, "its parameter is `heartbeat`"),
-        (&["--set", "heartbeat="], 64, "is not NAME=VALUE"),
-        (&["--set", "heartbeat=1=2"], 64, "is not NAME=VALUE"),
+        (&["--set", "cluster.config.heartbeat=5ms"], 64, "use its parameter `heartbeat`"),
+        (&["--set", "heartbeat="], 64, "expected NAME=VALUE"),
+        (&["--set", "heartbeat=1=2"], 64, "expected NAME=VALUE"),
         (&["--set", "heartbeat=5ms", "heartbeat=6ms"], 64, "`heartbeat` is given twice"),
-        (&["--seeds", "5..5"], 64, "no seed"),
+        (&["--seeds", "5..5"], 64, "the seed range 5..5 is empty"),
         (&["--format", "xml"], 64, "xml"),
         (&["--update-results", "--set", "heartbeat=5ms"], 64, "cannot be used with"),
     ];
@@ -193,9 +197,13 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
     let text = fs::read_to_string(root().join(format!("sim/studies/{STUDY}.toml"))).unwrap();
     let file = dir.join("mine.toml");
     let cases = [
-        ("cluster.config.heartbeat\"", "cluster.config.heartbeet\"", "mine.toml:18:8: no key"),
-        ("\"slow_links_tempt_voters", "\"slow_links_tempt_voter", "mine.toml:7:12: no scenario"),
-        ("\"100ms..200ms", "\"100ms..200", "mine.toml:13:8: cell election_timeout=100ms..200 "),
+        ("cluster.config.heartbeat\"", "cluster.config.heartbeet\"", "mine.toml:19:8: unknown key"),
+        (
+            "\"slow_links_tempt_voters",
+            "\"slow_links_tempt_voter",
+            "mine.toml:8:12: unknown scenario",
+        ),
+        ("\"100ms..200ms", "\"100ms..200", "mine.toml:14:8: cell election_timeout=100ms..200 "),
     ];
     for (old, new, phrase) in cases {
         fs::write(&file, text.replacen(old, new, 1)).unwrap();
@@ -244,7 +252,7 @@ fn fresh_drops_runs_of_another_build() {
     assert_eq!(output.status.code(), Some(65), "{output:?}");
     let output = study(&out, &[&one[..], &["--fresh"]].concat()).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(message.contains("1 older runs of another build dropped"), "{message}");
+    assert!(message.contains("discarded 1 stored run from a different build"), "{message}");
     assert_eq!(stdout(&output), report);
 }
 
@@ -255,7 +263,7 @@ fn list_show_and_explain_cover_studies() {
     let studies = listing["studies"].as_array().unwrap();
     assert!(studies.iter().any(|s| s["name"] == STUDY && s["title"].is_string()), "{listing}");
     let message = stdout(&command(root(), &["show", STUDY]).output().unwrap());
-    assert!(message.contains("every cell is slow_links_tempt_voters"), "{message}");
+    assert!(message.contains("each cell runs slow_links_tempt_voters"), "{message}");
     assert_eq!(message.lines().filter(|l| l.contains("ms..")).count(), 8, "{message}");
     let message = stdout(&command(root(), &["explain", STUDY]).output().unwrap());
     assert!(

@@ -107,12 +107,12 @@ fn invalid_arguments_are_rejected() {
     assert_exits_with(
         &["tune", "--for", "etcd", "--value", "2MB"],
         64,
-        "etcd takes 1536KiB at most",
+        "etcd accepts values of at most 1536KiB",
     );
     assert_exits_with(
         &["tune", "--out", &out, "--survive", "pause 5s on=there"],
         64,
-        "strikes nobody",
+        "the fault never fired",
     );
     assert_exits_with(
         &["tune", "--out", &out, "--survive", "link_holds 1s on=each"],
@@ -120,6 +120,6 @@ fn invalid_arguments_are_rejected() {
         "no others",
     );
     assert_exits_with(&["tune", "--rtt", "30"], 64, "30ms");
-    assert_exits_with(&["tune", "--rtt", "2s"], 64, "450ms at most");
-    assert_exits_with(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");
+    assert_exits_with(&["tune", "--rtt", "2s"], 64, "at most 450ms");
+    assert_exits_with(&["tune", "--report", "Cargo.toml/page.html"], 74, "error: Cargo.toml");
 }

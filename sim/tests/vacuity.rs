@@ -182,7 +182,7 @@ fn seed_list_with_an_unknown_scenario_is_rejected() {
     let list = path.replace("tiny.toml", "seeds");
     let sweep = ["sweep", &path, "--seeds-from", &list, "--shard", "1/2"];
     fs::write(&list, "3 tniy\n").expect("a scratch file");
-    assert_exits_with(&sweep, 65, ":1: no scenario `tniy`; did you mean `tiny`");
+    assert_exits_with(&sweep, 65, ":1: unknown scenario `tniy`; did you mean `tiny`");
     for text in ["", "3 swarm\n", "3 tiny\n4 swarm\n"] {
         fs::write(&list, text).expect("a scratch file");
         assert_exits_with(&sweep, 0, "no seed to run");

@@ -87,9 +87,13 @@ fn faults_without_effect_fail_a_sweep_with_a_reason() {
                  [check]\nalways = [\"election_safety\"]\n";
     let spared = scenario("spared", &[], wiped);
     let text = run_report(&spared);
-    let why = "no fault had an effect: [tolerates] spares n2 (forgets = 0)";
+    let why = "no fault had an effect: skipped n2: over the [tolerates] limit (forgets = 0)";
     assert!(text.contains(&format!("PASS\n  {why}\n  1 check held\n")), "{text}");
-    assert!(text.contains("1 fired, 1 in vain") && text.contains("in vain: [tolerates]"), "{text}");
+    assert!(
+        text.contains("1 fired (1 with no effect)")
+            && text.contains("no effect: skipped n2: over the [tolerates]"),
+        "{text}"
+    );
     let (runs, summary) = sweep(&spared, "0..4");
     for run in &runs {
         assert_eq!((&run["verdict"], &run["idle"][0]["why"]), (&"pass".into(), &"spared".into()));
@@ -179,12 +183,12 @@ fn records_lost_to_permitted_faults_are_counted() {
     assert_eq!(excused["check"], "acked_never_lost", "{run}");
     assert_eq!(run["measures"]["records_excused"], excused["count"].as_f64().expect("a count"));
     let text = excused["text"].as_str().expect("a sentence");
-    assert!(text.contains("a replica led that was not in sync"), "{text}");
+    assert!(text.contains("an out-of-sync replica became leader"), "{text}");
     let mut args: Vec<&str> = line.split(' ').collect();
     args.extend(["--set", "check.min_acks=1000000000"]);
     let stdout = String::from_utf8(wavetank(&args).stdout).expect("UTF-8");
     assert!(
-        stdout.contains("VACUOUS\n  acked_never_lost: acknowledged records did not"),
+        stdout.contains("VACUOUS\n  acked_never_lost: acknowledged records were not read back"),
         "{stdout}"
     );
 }
