@@ -36,7 +36,10 @@ fn too_small_disk_is_reported() {
     let run = program::run("sim/tests/grid.toml --set disk_capacity=400MiB");
     assert_eq!((&run["verdict"], &run["class"]), (&"fail".into(), &"liveness".into()), "{run}");
     let text = run["violations"][0]["text"].as_str().expect("a text");
-    assert!(text.contains("a table to be loaded") && text.contains("no room on the disk of"));
+    assert!(
+        text.contains("the table was not loaded completely") && text.contains("disk full on n"),
+        "{text}"
+    );
 }
 
 /// The client gives up on a full disk and reads back what was stored. A partition whose primary is
@@ -50,7 +53,7 @@ fn too_small_disk_loses_no_rows() {
     let trace = std::fs::read_to_string(&trace_path).expect("a trace");
     let count = |text: &str| trace.lines().filter(|line| line.contains(text)).count();
     let read = count(" missing, ");
-    let complete = count(" rows, 0 missing, 0 strange");
+    let complete = count(" rows, 0 missing, 0 unexpected");
     let unreadable = count(" could not be read");
     assert!(
         trace.contains("gives up") && read == complete,
@@ -82,7 +85,7 @@ fn acknowledged_rows_survive_crashes_and_full_disks() {
 fn invalid_settings_are_rejected() {
     for (set, expected) in [
         ("page=0", "`0` is out of range; allowed: 1 to 25000"),
-        ("replicas=7", "replicas 7 is more than there are hosts, 5"),
+        ("replicas=7", "replicas = 7 exceeds the number of hosts (5)"),
     ] {
         let output = program::wavetank(&["run", "stream_500x8_index_before", "--set", set]);
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -98,5 +101,8 @@ fn insufficient_memory_is_reported() {
     let output = program::wavetank(&["run", "sim/tests/grid.toml", "--set", "pages=10000000"]);
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(2), "{stdout}");
-    assert!(stdout.contains("node gave up: 163840000000 bytes do not fit"), "{stdout}");
+    assert!(
+        stdout.contains("node exited with an error: 163840000000 bytes do not fit"),
+        "{stdout}"
+    );
 }

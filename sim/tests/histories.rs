@@ -80,9 +80,11 @@ fn violation_is_reported_with_its_prefix_and_a_diagram() {
     fs::write(dir.join("stale"), edn("nil")).unwrap();
     let output = wait_for_exit(spawn_judge(&dir, "stale"));
     let stdout = String::from_utf8(output.stdout).unwrap();
-    for part in
-        ["the first 4 events show it, up to line 5", "possible was: read -> 1", "=read -> nil="]
-    {
+    for part in [
+        "the violation is in the first 4 events, up to line 5",
+        "expected: read -> 1",
+        "=read -> nil=",
+    ] {
         assert!(stdout.contains(part), "{stdout}");
     }
     assert_eq!(output.status.code(), Some(1));

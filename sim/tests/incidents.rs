@@ -38,7 +38,7 @@ fn installed_binary_lists_incidents_and_shows_one_with_its_fix() {
     );
     let output = run_outside_repo(&["incidents", "hung_disk_stops_writes"]);
     let stdout = String::from_utf8_lossy(&output.stdout);
-    let parts = ["https://", "ours, cured", "we differ", "SHOWN"];
+    let parts = ["https://", "\n  with fix ", "\n  differences ", "SHOWN"];
     assert!(
         output.status.success() && parts.iter().all(|part| stdout.contains(part)),
         "{output:?}"
@@ -77,7 +77,7 @@ fn incidents_are_found_by_keywords_and_metrics() {
     assert_exits_with(
         &["incidents", "--like", dir.join("night").to_str().unwrap()],
         65,
-        "with a unit",
+        "wrong or missing unit",
     );
     fs::write(dir.join("night"), "no_ack_mx = '1s'").unwrap();
     assert_exits_with(

@@ -75,7 +75,7 @@ fn invalid_settings_are_rejected() {
         Sweep::new(&session, config).err().expect("the configuration is rejected").text
     };
     assert!(error_for(|config| config.shard.number = 0).contains("not a shard"));
-    assert!(error_for(|config| config.seeds = Some(5..5)).contains("holds no seed"));
+    assert!(error_for(|config| config.seeds = Some(5..5)).contains("5..5 is empty"));
     let timeout = error_for(|config| config.workers.seed_timeout = Some(Default::default()));
     assert!(timeout.contains("Isolation::Processes"), "{timeout}");
 }

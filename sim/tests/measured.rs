@@ -38,7 +38,10 @@ fn every_profile_file_is_a_profile_or_a_cost_file() {
         match name.starts_with("measured_") {
             true => {
                 assert_eq!(code, 65, "{name}");
-                assert!(err.contains("is no machine; a profile takes them by measured ="), "{err}");
+                assert!(
+                    err.contains("not a profile; import it into a profile with measured ="),
+                    "{err}"
+                );
             }
             false => assert_eq!(code, 0, "{name}: {err}"),
         }
@@ -65,13 +68,13 @@ fn values_record_their_source_file() {
         "--set",
         "measured=ssd_lan",
     ]);
-    assert!(code == 65 && err.contains("no file of measured prices"), "{err}");
+    assert!(code == 65 && err.contains("not a file of measured CPU costs"), "{err}");
 }
 
 #[test]
 fn profiles_and_cost_kinds_are_explained() {
     let (code, text, _) = run_command(&["explain", "chronik_localhost"]);
-    assert!(code == 0 && text.contains("is that of `measured_x86`"), "{text}");
+    assert!(code == 0 && text.contains("come from `measured_x86`"), "{text}");
     assert!(text.contains("Measured by `calibrate`") && text.contains("memory_limit"), "{text}");
     let (code, text, _) = run_command(&["explain", "measured_x86"]);
     assert!(code == 0 && text.contains("cost.task_spawn.base"), "{text}");
@@ -87,6 +90,6 @@ fn calibrate_requires_a_release_build_and_a_valid_file_name() {
     } else {
         assert_eq!(code, 0, "{err}");
         let (code, _, err) = run_command(&["calibrate", "--out", "prices.toml"]);
-        assert!(code == 64 && err.contains("is not called measured_*.toml"), "{err}");
+        assert!(code == 64 && err.contains("must match measured_*.toml"), "{err}");
     }
 }

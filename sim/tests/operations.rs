@@ -60,29 +60,29 @@ fn partition_affects_only_the_named_links() {
 #[test]
 fn invalid_scenarios_are_rejected_before_the_run() {
     for (lines, expected) in [
-        ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1', 'n4']", "a host n1 to n3"),
-        ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1']", "two sides"),
-        ("[[fault]]\nkind = 'link_slow'\nbetween = [['n1'], ['n2', 'n1']]", "`n1` stands twice"),
-        ("[[fault]]\nkind = 'link_slow'\non = 'n1'\nbetween = ['n1', 'n2']", "leave this out"),
-        ("[[fault]]\nkind = 'crash'\nwhen = 'write_p98 > 1s'", "no measure `write_p98`"),
+        ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1', 'n4']", "a host from n1 to n3"),
+        ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1']", "two or more host groups"),
+        ("[[fault]]\nkind = 'link_slow'\nbetween = [['n1'], ['n2', 'n1']]", "`n1` is listed twice"),
+        ("[[fault]]\nkind = 'link_slow'\non = 'n1'\nbetween = ['n1', 'n2']", "remove this key"),
+        ("[[fault]]\nkind = 'crash'\nwhen = 'write_p98 > 1s'", "unknown metric `write_p98`"),
         ("[[fault]]\nkind = 'upgrade'\nset = 'prevote=on'", "did you mean `pre_vote`"),
-        ("[[fault]]\nkind = 'stop'\nset = 'heartbeat=1s'", "shorter than the lower election"),
+        ("[[fault]]\nkind = 'stop'\nset = 'heartbeat=1s'", "shorter than the minimum election"),
         ("[[workload]]\nkind = 'operate'\nmember = 'n4'", "hosts are n1 to n3"),
         ("[[workload]]\nkind = 'operate'\nact = 'replace'", "needs `by`"),
-        ("before = 'on'", "all loads come before"),
+        ("before = 'on'", "every workload sets `before`"),
     ] {
         assert_exits_with(&["show", &scenario("refused", "", lines)], 65, expected);
     }
     let without_unit =
         scenario("refused", "", "[[fault]]\nkind = 'crash'\nwhen = 'write_p99 > 100'");
-    assert_exits_with(&["run", &without_unit], 65, "`100` is no value in ms");
+    assert_exits_with(&["run", &without_unit], 65, "`100` is not a valid value in ms");
 }
 
 #[test]
 fn metric_trigger_fires_only_once_its_condition_holds() {
     let crash = "[[fault]]\nkind = 'crash'\nwhen = 'write_max > 300ms'\nlasts = '100ms'\n";
     let without_stall = run(&scenario("calm", "", crash));
-    assert_eq!(without_stall["idle"][0]["text"], "write_max > 300ms never held");
+    assert_eq!(without_stall["idle"][0]["text"], "write_max > 300ms was never true");
     let stall = "[[fault]]\nkind = 'disk_stall'\non = 'each'\nwhen = '2s'\nlasts = '400ms'";
     let path = scenario("slow", "", &format!("{crash}{stall}"));
     assert_plan_replays(&path);
