@@ -326,7 +326,7 @@ fn merged_shards_equal_the_full_sweep() {
         let text = String::from_utf8_lossy(text).into_owned();
         // Sweeps replay saved plans, but merges do not.
         let (head, rest) = text.split_once("\n\n").expect("a header");
-        let rest = match rest.strip_prefix("  kept plans") {
+        let rest = match rest.strip_prefix("  saved plans") {
             Some(kept) => kept.split_once("\n\n").expect("more output follows the saved plans").1,
             None => rest,
         };
