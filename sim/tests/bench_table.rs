@@ -15,8 +15,11 @@ fn changes_above_three_percent_are_reported() {
     let report =
         |benchmark, instructions| change(&baseline, benchmark, instructions).unwrap_or_default();
     assert_eq!(report("swarm", 205_000_000) + &report("swarm", 195_000_000), "");
-    let expected = "swarm: 3.5 % more instructions, 207000 thousand for 200000";
+    let expected = "swarm: 3.5% more instructions (207000 thousand, was 200000 thousand)";
     assert_eq!(report("swarm", 207_000_000), expected);
-    assert!(report("swarm", 100_000_000).starts_with("swarm: 50.0 % fewer"));
-    assert_eq!(report("swarm_three", 1), "swarm_three: no figure is kept");
+    assert!(report("swarm", 100_000_000).starts_with("swarm: 50.0% fewer"));
+    assert_eq!(
+        report("swarm_three", 1),
+        "swarm_three: the saved table has no instruction count for this row"
+    );
 }

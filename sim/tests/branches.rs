@@ -69,7 +69,7 @@ fn state_reports_hosts_without_changing_the_run() {
     let reported = hosts[0]["said"].as_array().expect("a list");
     assert!(reported.iter().any(|s| s["field"] == "term" && s["source"] == "raft"), "{reported:?}");
     let tasks = hosts[0]["tasks"].as_array().expect("a list");
-    assert!(tasks.iter().any(|t| t["waits_for"] == "somebody to connect"), "{tasks:?}");
+    assert!(tasks.iter().any(|t| t["waits_for"] == "an incoming connection"), "{tasks:?}");
     // `--at` accepts seconds as the timeline prints them, and `end` for the last instant.
     let us = |ns: &Value| ns.as_u64().expect("a time") / 1_000;
     assert_eq!(us(&first_json("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
@@ -77,7 +77,7 @@ fn state_reports_hosts_without_changing_the_run() {
     let end = first_json("state leader_crash --seed 4 --at end");
     assert_eq!(us(&end["at_ns"]), us(&run["virtual_ns"]));
     let (code, err) = run_rejected("state leader_crash --seed 4 --at 1h");
-    assert!(code == Some(64) && err.contains("before that instant"), "{code:?} {err}");
+    assert!(code == Some(64) && err.contains("before the time given with --at"), "{code:?} {err}");
     let (code, err) = run_rejected("state leader_crash --seed 4 --at 1s --host n9");
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
@@ -129,7 +129,7 @@ fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
         fails(&seed) && is_caused_by_power_loss(&line(seed))
     });
     let (code, err) = run_rejected("cause leader_crash --seed 4");
-    assert!(code == Some(64) && err.contains("nothing to explain"), "{code:?} {err}");
+    assert!(code == Some(64) && err.contains("`cause` needs a failing seed"), "{code:?} {err}");
 }
 
 /// An expected symptom is not a failure. If a seed also fails another check, `cause` explains that

@@ -98,7 +98,7 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
     let sets = [("cluster.hosts", "7"), ("like", "")];
     all[at] = load(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
     let problems = format_problems(&audit(&all, &reports));
-    assert!(problems.contains(&format!("`cluster.hosts` is 3 here and 7 in its sibling `{name}`")));
+    assert!(problems.contains(&format!("`cluster.hosts` is 3 here but 7 in the sibling `{name}`")));
     let after = siblings(&all).into_iter().find(|p| p.other.name == name).unwrap();
     assert_eq!(after.differences.len(), before + 1);
     // Titles may differ.
@@ -246,22 +246,34 @@ fn json_output_has_every_row_with_all_keys() {
 fn errors_for_broken_claims_are_golden() {
     let cases: [(&str, (&str, &str), &str); 18] = [
         ("role", ("role = \"predicted\"", "role = \"predcited\""), "did you mean `predicted`?"),
-        ("value", ("\"60s\"", "\"60 parsecs\""), "`parsecs` is no unit here"),
+        ("value", ("\"60s\"", "\"60 parsecs\""), "unknown unit `parsecs`"),
         ("measure", ("\"acks\"", "\"ackss\""), "did you mean `acks`?"),
         ("missing", ("provenance = \"measured\"", ""), "a claim needs `provenance`"),
-        ("two", ("measure = \"acks\"", "measure = \"acks\"\norder = [\"acks\"]"), "has one of"),
+        (
+            "two",
+            ("measure = \"acks\"", "measure = \"acks\"\norder = [\"acks\"]"),
+            "needs exactly one of",
+        ),
         ("setting", ("cluster.hosts\"", "cluster.host\""), "did you mean `cluster.hosts`?"),
-        ("twice", ("\"test bound\"", "\"test count\""), "stands here twice"),
+        ("twice", ("\"test bound\"", "\"test count\""), "appears twice"),
         ("seeds", ("claim_seeds = 4", "claim_seeds = 0"), "allowed: 1 to 100000"),
         ("key", ("claim = \"Three", "clam = \"Three"), "unknown key; did you mean `claim`?"),
-        ("contradicted", ("note = \"Nobody believes that.\"", ""), "says in `note`"),
-        ("input", ("role = \"input\"", "role = \"charged\""), "name a `setting`"),
-        ("order", ("1ms -> 2ms -> 3ms", "1ms -> 2ms"), "2 figures for 3 measures"),
+        ("contradicted", ("note = \"Nobody believes that.\"", ""), "needs a `note`"),
+        ("input", ("role = \"input\"", "role = \"charged\""), "has a `setting` if and only if"),
+        ("order", ("1ms -> 2ms -> 3ms", "1ms -> 2ms"), "2 figures, but `order` has 3"),
         ("fitted", ("role = \"charged\"", "role = \"fitted\""), "no constant of its profile"),
         ("report", ("_insights\"", "_insight\""), "did you mean `confman_insights`?"),
-        ("scenario", ("claimed.write_max", "climed.write_max"), "no scenario `climed`"),
-        ("unit", ("value = \"20\"", "value = \"20ms\""), "is not in the unit of `acks`: count"),
-        ("sibling", ("[cluster]", "sibling_of = \"leader_crash\"\n[cluster]"), "is not listed"),
+        ("scenario", ("claimed.write_max", "climed.write_max"), "unknown scenario `climed`"),
+        (
+            "unit",
+            ("value = \"20\"", "value = \"20ms\""),
+            "does not match the unit of `acks`, which is count",
+        ),
+        (
+            "sibling",
+            ("[cluster]", "sibling_of = \"leader_crash\"\n[cluster]"),
+            "add the key to `varies`",
+        ),
         ("varies", ("[cluster]", "varies = [\"cluster.host\"]\n[cluster]"), "`cluster.hosts`?"),
     ];
     let dir = scratch("broken-claims");
@@ -293,7 +305,7 @@ fn invalid_reproduce_arguments_are_usage_errors() {
     for (line, phrase) in [
         ("reproduce confman_insight", "did you mean `confman_insights`?"),
         ("reproduce swarm", "no scenario claims a row of `swarm`"),
-        ("reproduce 002 --seeds 3..3", "no seed"),
+        ("reproduce 002 --seeds 3..3", "3..3 is empty"),
     ] {
         let output = wavetank(&line.split(' ').collect::<Vec<_>>());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();

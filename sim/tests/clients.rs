@@ -181,8 +181,8 @@ fn transactions_are_checked_at_the_chosen_level() {
     dir.run("run test.toml --consistency read-committed").expect(0, &["2 reads consistent"]);
     dir.run("run test.toml --consistency snapshot-isolation")
         .expect(1, &["consistent:", "lost-update"]);
-    dir.run("run test.toml --model sett").expect(65, &["there is no model `sett`"]);
-    dir.run("run test.toml --model set").expect(6, &["cannot be judged"]);
+    dir.run("run test.toml --model sett").expect(65, &["unknown model `sett`"]);
+    dir.run("run test.toml --model set").expect(6, &["cannot be checked"]);
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn store_without_fsync_fails_at_any_duration() {
             "storm --speaks http --port 8080 --clients 1 --calm {more} -- ./store.py 0.0.0.0 {fsync_mode}"
         ))
     };
-    let cause = "The final power loss of all hosts causes it";
+    let cause = "The final power loss of all hosts causes the failure";
     storm("--seeds 0..3", "never").expect(1, &["acknowledged writes lost", cause, "n1 | serving"]);
     storm("--seed 0 --duration 1s", "fsync").expect(0, &["read back", "reads linearizable"]);
     storm("--seed 0 --duration 1s --final-fault crash", "never").expect(0, &["read back"]);

@@ -138,7 +138,7 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
     );
     let output = wavetank(&line.split_whitespace().collect::<Vec<_>>());
     let text = String::from_utf8(output.stdout).expect("UTF-8");
-    // `    0.412 003  raft  n2 leader   . L . . .   term 3, log to 2`
+    // `    0.412 003  raft  n2 leader   . L . . .   term 3, last index 2`
     let lines: Vec<(u64, Vec<&str>)> = text
         .lines()
         .filter(|l| l.contains("  raft  "))
@@ -166,7 +166,11 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
     let host = elected.1[0];
     let term = elected.1.windows(2).find(|p| p[0] == "term").expect("a term")[1];
     let term = term.trim_end_matches(',');
-    [time_of(None, &["follower"], term), time_of(Some(host), &["votes", host], term), elected.0]
+    [
+        time_of(None, &["follower"], term),
+        time_of(Some(host), &["votes", "for", host], term),
+        elected.0,
+    ]
 }
 
 #[test]

@@ -43,7 +43,9 @@ fn fresh_host_has_no_entries_before_the_snapshot() {
     for seed in 0..2 {
         let events = raft_events_of_n5(seed);
         let first = events.first().expect("n5 starts");
-        assert!(first.starts_with("recovered") && first.ends_with("term 0, log to 0, snapshot 0"));
+        assert!(
+            first.starts_with("recovered") && first.ends_with("term 0, last index 0, snapshot 0")
+        );
         let find = |prefix: &str, substring: &str| {
             events
                 .iter()
