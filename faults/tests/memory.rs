@@ -133,7 +133,7 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     let collections = events(&outcome, "n1", "collected");
     assert!(collections.len() >= 3, "{collections:?}");
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
-    let expected = "took 185.000 ms, 45000000 bytes freed, 5000000 left";
+    let expected = "took 185.000 ms, 45 MB freed, 5 MB live";
     assert!(collections[0].text.contains(expected), "{}", collections[0].text);
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
@@ -199,7 +199,7 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
         let after = events(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
-        assert!(next.text.contains("45000000 bytes freed"), "{kind}: {after:?}");
+        assert!(next.text.contains(", 45 MB freed"), "{kind}: {after:?}");
         let works = values(&samples, "n1", "work");
         assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
     }
@@ -288,7 +288,7 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
         let ended = events(&outcome, "n1", "out_of_memory");
         let boots = events(&outcome, "n1", "booted");
         assert!(ended.len() >= 2 && boots.len() >= 2, "{name}: {ended:?}");
-        assert!(ended[0].text.contains("it held 31000000 bytes"), "{name}: {}", ended[0].text);
+        assert!(ended[0].text.contains("out of memory at 31 MB"), "{name}: {}", ended[0].text);
         assert_eq!(ended[0].marks[0], '#', "{name}");
         let down = boots[1].at - ended[0].at;
         assert!(down.abs_diff(1_000_000_000) < 10_000, "{name}: {down}");

@@ -489,7 +489,7 @@ mod tests {
         assert!(
             after_fixture(&[read_back(7, 18, 3)])
                 .unwrap_err()
-                .contains("record 20 of client 7 is there")
+                .contains("record 20 of client 7 was read back")
         );
         assert!(after_fixture(&[read_back(6, 0, 1)]).unwrap_err().contains("was never sent"));
         assert!(

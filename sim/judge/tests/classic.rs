@@ -229,7 +229,7 @@ fn negative_offset_means_no_offset() {
     }
     let polled = ops("x q poll [] [[0,-1,10]] 4..5");
     let line = json!({"id": 1, "model": "kafka", "ops": polled}).to_string();
-    assert!(parse(&line).err().unwrap().contains("-1 is not an offset"));
+    assert!(parse(&line).err().unwrap().contains("invalid offset -1;"));
 }
 
 /// An idempotent producer's retry returns the record's original offset.
@@ -261,21 +261,32 @@ fn malformed_lines_give_specific_errors() {
         parse(&line.to_string()).err().unwrap_or_default()
     };
     assert_eq!(op("{}"), "");
-    assert!(op(r#"{"ret": 0}"#).contains("op 1: it returns at 0, not after its call at 0"));
-    assert!(op(r#"{"call": 0.5}"#).contains("not a position"));
-    assert!(op(r#"{"status": "good"}"#).contains("status `good`; ok, fail or unknown"));
-    assert!(op(r#"{"f": "get"}"#).contains("no operation `get` here; there are read, write"));
+    assert!(op(r#"{"ret": 0}"#).contains("op 1: `ret` (0) must be greater than `call` (0)"));
+    assert!(op(r#"{"call": 0.5}"#).contains("expected an integer position"));
+    assert!(
+        op(r#"{"status": "good"}"#).contains("unknown status `good`; expected ok, fail or unknown")
+    );
+    assert!(
+        op(r#"{"f": "get"}"#)
+            .contains("unknown operation `get` for this model; expected one of read, write")
+    );
     assert!(op(r#"{"f": "write"}"#).contains("`write` takes 1 values"));
     assert!(
-        op(r#"{"kye": "a"}"#).contains("op 1: unknown field `kye`; there are id, client, key,")
+        op(r#"{"kye": "a"}"#)
+            .contains("op 1: unknown field `kye`; expected one of id, client, key,")
     );
     let parse_error = |line: &str| parse(line).err().unwrap_or_default();
-    assert!(parse_error(r#"{"id": 1, "model": "stack", "ops": []}"#).contains("no model `stack`"));
+    assert!(
+        parse_error(r#"{"id": 1, "model": "stack", "ops": []}"#).contains("unknown model `stack`")
+    );
     assert!(parse_error("[]").contains("not a JSON object"));
     let unknown = parse_error(r#"{"id": 1, "model": "kv", "nil": "any", "ops": []}"#);
-    assert!(unknown.starts_with("unknown field `nil`; there are id, model"), "{unknown}");
+    assert!(unknown.starts_with("unknown field `nil`; expected one of id, model"), "{unknown}");
     let future = parse_error(r#"{"id": 1, "format": 2, "model": "kv", "new": 1, "ops": []}"#);
-    assert!(future.starts_with("it is of format 2, and this program reads format 1;"), "{future}");
+    assert!(
+        future.starts_with("the history has format 2, but this version reads format 1;"),
+        "{future}"
+    );
     assert_eq!(parse_error(r#"{"id": 1, "format": 1, "model": "kv", "ops": []}"#), "");
     let one = r#"{"id": 1, "f": "read", "out": 1, "call": 0, "ret": 1, "status": "ok"}"#;
     let two = one.replace("\"f\"", "\"key\": 1, \"f\"");

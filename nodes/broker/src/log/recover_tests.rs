@@ -86,7 +86,7 @@ fn torn_tail_is_truncated_at_any_position() {
             let event = torn.event_texts().remove(0);
             let end = fixture.log.end();
             let expected = format!(
-                "t-0 is 0..{end}, {} batches read, {} bytes dropped",
+                "opens t-0 with offsets 0..{end}, {} batches read, {} bytes dropped",
                 found.len(),
                 len - left
             );
@@ -354,7 +354,10 @@ fn only_the_last_segment_is_scanned_and_charged() {
     let again = machine.after(false);
     Fixture::open(&again, &small_segments()).unwrap();
     let event = again.event_texts().remove(0);
-    assert_eq!(event, format!("t-0 is 0..60, {} batches read, 0 bytes dropped", 60 - last.base));
+    assert_eq!(
+        event,
+        format!("opens t-0 with offsets 0..60, {} batches read, 0 bytes dropped", 60 - last.base)
+    );
     assert_eq!(again.work("log_recover"), (1, last.bytes - 48));
 }
 

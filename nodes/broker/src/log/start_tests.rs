@@ -291,13 +291,16 @@ fn deleting_closed_segments_keeps_their_producer_state() {
     delete(&fixture, 40);
     assert_eq!((fixture.log.start(), fixture.log.end()), (40, 40));
     assert_eq!(fixture.log.closed_segments().0, [], "only the active segment remains");
-    assert!(machine.event_texts().contains(&"t-0 begins at 40".to_string()));
+    assert!(machine.event_texts().contains(&"t-0 now starts at offset 40".to_string()));
     // All of a producer's batches may be in deleted segments.
     fixture.append(3, &batch(2, 4000, None)).unwrap();
     fixture.commit();
     delete(&fixture, 42);
     let again = Fixture::open(&machine.after(true), &small_segments()).unwrap();
-    assert_eq!(again.machine.event_texts()[0], "t-0 is 42..42, 1 batches read, 0 bytes dropped");
+    assert_eq!(
+        again.machine.event_texts()[0],
+        "opens t-0 with offsets 42..42, 1 batches read, 0 bytes dropped"
+    );
     let next = again.append(3, &batch(2, 10, Some((7, 0, 40)))).unwrap();
     assert_eq!((next.first, next.duplicate), (42, false));
     let repeated = again.append(3, &batch(2, 600, Some((7, 0, 38)))).unwrap();

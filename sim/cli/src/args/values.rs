@@ -31,8 +31,8 @@ mod tests {
         assert_eq!(seeds("0..200"), Ok(0..200));
         assert_eq!(seeds("0x10..0x20"), Ok(16..32));
         assert_eq!(seeds("1_000..2_000"), Ok(1000..2000));
-        assert!(seeds("5..5").unwrap_err().contains("no seed"));
-        assert!(seeds("9..5").unwrap_err().contains("no seed"));
+        assert!(seeds("5..5").unwrap_err().contains("is empty"));
+        assert!(seeds("9..5").unwrap_err().contains("is empty"));
         assert!(seeds("0..=5").unwrap_err().contains("half-open"));
         assert!(seeds("7").unwrap_err().contains("0..200"));
         assert!(seeds("0..-1").is_err());

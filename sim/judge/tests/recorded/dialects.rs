@@ -79,11 +79,11 @@ fn malformed_input_is_rejected() {
         (&*deep, "nested more than 64"),
         ("{:type :ok :f :read :process 1}", "has not invoked"),
         ("{:type :invoke :f :read} {:type :invoke :f :read}", "no `:process`"),
-        ("{:type :invoke :f}", "no value"),
+        ("{:type :invoke :f}", "a key without a value"),
         ("{:f :read}", "without `:type`"),
-        ("{:type :invoke :f :read]", "closes nothing"),
-        ("{:type :invoke :f :read} 7", "stands where"),
-        ("0 :invoke :echo 1", "no model has"),
+        ("{:type :invoke :f :read]", "unmatched `]`"),
+        ("{:type :invoke :f :read} 7", "expected an operation map"),
+        ("0 :invoke :echo 1", "no model supports"),
         ("0 :invoke :cas 1", "[old new]"),
     ] {
         let error = read(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
@@ -103,7 +103,7 @@ fn violation_is_rendered_as_a_diagram() {
         "  2                              |---------------- write 3 ---------------->",
     ];
     assert_eq!(picture(&violation.around), lanes);
-    assert_eq!(violation.lines, ["possible were: read -> 1 | read -> 3"]);
+    assert_eq!(violation.lines, ["expected one of: read -> 1 | read -> 3"]);
     assert_eq!((violation.prefix_events, violation.line), (5, Some(5)));
 }
 

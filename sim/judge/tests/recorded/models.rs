@@ -60,7 +60,7 @@ fn options_flip_verdicts() {
         register
             .judge(&options_at(Some(Consistency::Eventual)))
             .unwrap_err()
-            .contains("not checked")
+            .contains("does not support the consistency level")
     );
 }
 

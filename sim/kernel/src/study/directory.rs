@@ -173,7 +173,7 @@ mod tests {
         let newer_envelope = json!({"schema": SCHEMA + 1, "tool": "9.1.0"}).to_string();
         std::fs::write(dir.join("envelope.json"), newer_envelope).unwrap();
         let refused = Store::open(&dir, OnMismatch::Refuse).err().unwrap();
-        assert!(refused.text.contains("in format 2, written by version 9.1.0;"), "{refused:?}");
+        assert!(refused.text.contains("in format 2, written by version 9.1.0,"), "{refused:?}");
         let opened = Store::open(&dir, OnMismatch::Replace).unwrap();
         assert_eq!(opened.foreign, 2);
         assert!(opened.store.row("c0ffee", 3).is_none());

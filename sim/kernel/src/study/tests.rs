@@ -133,12 +133,16 @@ fn advice_reports_margin_cost_and_gain() {
     assert_eq!(advice[0].cell, Some(1));
     assert_eq!(
         advice[0].text,
-        "payload 1 KB: wait 1-3 s. The next best, wait 150-300 ms, has +9.50 /h [8.67, 10.3] of \
-         needless. wait 150-300 ms to 1-3 s costs +160 ms [160, 160] of outage and removes 95 % \
-         [91, 98] of needless."
+        "payload 1 KB: wait 1-3 s. The next best, wait 150-300 ms, differs in needless by +9.50 /h \
+         [8.67, 10.3]. Going from wait 150-300 ms to 1-3 s changes outage by +160 ms [160, 160] \
+         and reduces needless by 95% [91, 98]."
     );
     assert_eq!(advice[1].cell, Some(2), "a constraint excludes the other");
-    assert!(advice[1].text.contains("wait 150-300 ms. The row to"), "{}", advice[1].text);
+    assert!(
+        advice[1].text.contains("wait 150-300 ms. This cell is also the baseline"),
+        "{}",
+        advice[1].text
+    );
     assert_eq!(table.front(&study), [true, true, true, false]);
     assert_eq!(table.broken(&study, 3)[0].text, "outage <= 2s");
 }
@@ -183,20 +187,24 @@ fn advice_reports_insignificant_differences() {
     let rare = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
     let table = table(&study, [low, shifted, low, low], [rare, none, none, none]);
     let advice = table.advice(&study);
-    let expected = "these seeds tell no difference to wait 150-300 ms (";
+    let expected = "There is no significant difference in needless from wait 150-300 ms (";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
     assert_eq!((advice[0].cell, &advice[0].as_good[..]), (Some(1), &[0][..]));
-    assert!(advice[1].text.contains("no difference to wait 1-3 s. "), "{}", advice[1].text);
+    assert!(
+        advice[1].text.contains("no significant difference in needless from wait 1-3 s. "),
+        "{}",
+        advice[1].text
+    );
     assert!(advice[1].names(2) && advice[1].names(3) && !advice[1].names(0));
-    assert!(advice[0].text.contains("makes no difference to outage"), "{}", advice[0].text);
-    assert!(advice[1].text.contains("is this cell"), "the earlier cell wins a tie");
+    assert!(advice[0].text.contains("does not change outage significantly"), "{}", advice[0].text);
+    assert!(advice[1].text.contains("is also the baseline"), "the earlier cell wins a tie");
     let unmeasured = Table {
         cells: vec![Cell::of(to_cells(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
         units: vec![None, None],
     };
     let advice = unmeasured.advice(&study);
     assert_eq!((advice[0].cell, unmeasured.front(&study)), (None, vec![false]));
-    assert_eq!(advice[0].text, "payload 1 KB: needless was measured in no run.");
+    assert_eq!(advice[0].text, "payload 1 KB: no run measured needless.");
     assert!(unmeasured.broken(&study, 0).is_empty(), "a missing metric violates no constraint");
 }
 
@@ -211,13 +219,11 @@ fn advice_explains_why_no_cell_is_recommended() {
         units: vec![Some(Unit::Time), Some(Unit::Count)],
     };
     let advice_text = |table: Table| table.advice(&study).remove(0).text;
-    assert!(
-        advice_text(single_cell(Some(1.0), None)).ends_with(" needless was measured in no run.")
-    );
-    assert!(advice_text(single_cell(None, Some(1.0))).ends_with(" outage was measured in no run."));
+    assert!(advice_text(single_cell(Some(1.0), None)).ends_with(" no run measured needless."));
+    assert!(advice_text(single_cell(None, Some(1.0))).ends_with(" no run measured outage."));
     assert!(
         advice_text(single_cell(Some(3_000.0), Some(1.0)))
-            .ends_with(" no cell keeps the constraints.")
+            .ends_with(" no cell meets the constraints.")
     );
     assert!(advice_text(single_cell(Some(1.0), Some(1.0))).ends_with(" the only cell."));
 }
@@ -231,9 +237,10 @@ fn advice_warns_when_an_interval_crosses_a_bound() {
     let many = [9.0; 6];
     let advice =
         table(&study, [constant, wide, constant, constant], [many, few, few, many]).advice(&study);
-    let expected = "These seeds cannot tell that it keeps outage <= 2s: its outage is 1800 ms [";
+    let expected =
+        "There are too few seeds to confirm outage <= 2s: the mean of outage is 1800 ms [";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
-    assert!(!advice[1].text.contains("cannot tell that"), "{}", advice[1].text);
+    assert!(!advice[1].text.contains("too few seeds to confirm"), "{}", advice[1].text);
 }
 
 #[test]
@@ -247,7 +254,7 @@ fn fewer_than_three_seeds_have_no_interval() {
         let table =
             Table { cells: cells.collect(), units: vec![Some(Unit::Time), Some(Unit::Count)] };
         let text = table.advice(&study).remove(0).text;
-        assert!(text.contains("costs +60.0 ms of outage and removes 89 % of needless"), "{text}");
+        assert!(text.contains("changes outage by +60.0 ms and reduces needless by 89%"), "{text}");
         assert!(text.contains("too few seeds") && !text.contains('['), "{text}");
     }
 }

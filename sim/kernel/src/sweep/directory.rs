@@ -160,7 +160,7 @@ mod tests {
             open(&dir, &envelope_for_build("1"), OnMismatch::RequireExisting).err().unwrap();
         for refused in [read_error, open_error] {
             assert_eq!(refused.code, exit::DATA);
-            assert!(refused.text.contains("in format 3, written by version 9.1.0;"), "{refused:?}");
+            assert!(refused.text.contains("in format 3, written by version 9.1.0,"), "{refused:?}");
         }
         fs::remove_dir_all(&dir).unwrap();
     }

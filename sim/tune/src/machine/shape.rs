@@ -297,7 +297,7 @@ mod tests {
         assert!(why("2min").contains("allowed: 1ns to 60s"), "{}", why("2min"));
         assert!(why("p99 1ms, p50 2ms").contains("must increase"));
         assert!(why("p99").contains("\"p99 40ms\""));
-        assert!(why("").contains("is not a quantity"));
+        assert!(why("").contains("is not a number with a unit"));
     }
 
     proptest! {

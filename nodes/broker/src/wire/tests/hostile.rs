@@ -99,12 +99,12 @@ fn twelve_malicious_frames_are_rejected_with_specific_errors() {
         (
             "a wrong record count",
             produce_frame(batch_of(0, i32::MAX, &one[61..])),
-            "a batch has fewer records than it says",
+            "a batch has fewer records than its header declares",
         ),
         (
             "a snappy block that declares 1 GiB",
             produce_frame(batch_of(2, 1, &snappy)),
-            "a batch is no snappy",
+            "a batch has invalid snappy data",
         ),
         ("an lz4 bomb", produce_frame(lz4), "a batch is too large"),
         ("an unknown API key", raw(4711, 0, b""), "request has an unknown API key"),
