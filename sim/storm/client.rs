@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::HOSTS;
 
-const PHASE: &str = "WAVETANK_PHASE";
-const RUN: &str = "WAVETANK_RUN";
-const NUMBER: &str = "WAVETANK_CLIENT";
+const PHASE_ENV_VAR: &str = "WAVETANK_PHASE";
+const RUN_ENV_VAR: &str = "WAVETANK_RUN";
+const NUMBER_ENV_VAR: &str = "WAVETANK_CLIENT";
 
 /// The context of a test client, which runs on its own simulated host.
 #[derive(Clone, Debug)]
@@ -28,10 +28,10 @@ impl Client {
     pub(crate) fn from_env() -> Client {
         let var = |name: &str| std::env::var(name).unwrap_or_default();
         Client {
-            number: var(NUMBER).parse().unwrap_or(0),
+            number: var(NUMBER_ENV_VAR).parse().unwrap_or(0),
             hosts: var(HOSTS).split(',').map(str::to_string).collect(),
-            after: var(PHASE) == "after",
-            run: var(RUN).parse().unwrap_or(0),
+            after: var(PHASE_ENV_VAR) == "after",
+            run: var(RUN_ENV_VAR).parse().unwrap_or(0),
         }
     }
 

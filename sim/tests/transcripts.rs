@@ -103,8 +103,8 @@ fn first_scenario_of_the_manual_injects_two_faults() {
     };
     let full = report(&[]);
     let early = report(&["--set", "duration=10s"]);
-    assert!(full.contains("2 faults injected") && !full.contains("over after"), "{full}");
-    assert!(early.contains("for 60000.000 ms   over after "), "{early}");
+    assert!(full.contains("2 faults injected") && !full.contains("healed after"), "{full}");
+    assert!(early.contains("for 60000.000 ms   healed after "), "{early}");
 }
 
 /// Every complete scenario, study and plan in the manual is valid.

@@ -121,5 +121,9 @@ fn invalid_arguments_are_rejected() {
     );
     assert_exits_with(&["tune", "--rtt", "30"], 64, "30ms");
     assert_exits_with(&["tune", "--rtt", "2s"], 64, "at most 450ms");
-    assert_exits_with(&["tune", "--report", "Cargo.toml/page.html"], 74, "error: Cargo.toml");
+    assert_exits_with(
+        &["tune", "--report", "Cargo.toml/page.html"],
+        74,
+        "error: Cargo.toml/page.html: not a directory",
+    );
 }

@@ -181,7 +181,7 @@ fn create_topics_errors_explain_the_cause() {
     with_broker("texts", |channel| async move {
         create(&channel, "t", 1, 1).await;
         let cases = [
-            ("t", 1, 1, 36, "the topic `t` already exists"),
+            ("t", 1, 1, 36, "there is a topic `t` already"),
             ("a/b", 1, 1, 17, "invalid topic name `a/b`"),
             ("u", 1001, 1, 37, "1 to 1000 partitions"),
             ("u", 1, 2, 38, "replication factor 2 exceeds the number of brokers (1)"),

@@ -234,7 +234,7 @@ events! {
         index: u64,
         /// Bytes to serialise.
         bytes: u64,
-    } => Story, "snapshot starts at index {index}, {bytes} bytes";
+    } => Story, "snapshot starts at index {index}, {}", host::human::bytes(*bytes);
     /// The snapshot is durable, and the log that it covers can be removed.
     SnapshotFinished = "snapshot_finished" {
         /// The last index that the snapshot covers.

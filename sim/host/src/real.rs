@@ -53,7 +53,7 @@ use clock::Clocks;
 use disk::Files;
 use memory::Reservations;
 use net::Sockets;
-use threads::Threads;
+use threads::ExecutorThreads;
 
 /// How long `shutdown` waits for running jobs, and then again for file operations in progress.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +96,7 @@ impl Machine {
             ended: RwLock::new(false),
             tickets: Mutex::default(),
             reservations: Mutex::default(),
-            threads: Threads::new(builder.name.clone(), stop.clone()),
+            threads: ExecutorThreads::new(builder.name.clone(), stop.clone()),
             event_listener: builder.event_listener,
             files: builder
                 .data_dir
@@ -239,7 +239,7 @@ struct RealBackend {
     ended: RwLock<bool>,
     tickets: Mutex<Tickets>,
     reservations: Mutex<Reservations>,
-    threads: Threads,
+    threads: ExecutorThreads,
     files: Option<Files>,
     sockets: Arc<Sockets>,
     /// The last timeline event that was logged, and when.

@@ -59,7 +59,13 @@ pub fn check_writable(path: &Path, kind: &str) -> Result<(), Error> {
         return Err(Error::usage(text));
     }
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(|e| Error::io(parent, &e))?;
+        fs::create_dir_all(parent).map_err(|e| match e.kind() {
+            // A component of the path is a file.
+            std::io::ErrorKind::AlreadyExists => {
+                Error::io(path, &std::io::ErrorKind::NotADirectory.into())
+            }
+            _ => Error::io(path, &e),
+        })?;
     }
     let probe = match fs::File::create_new(path) {
         Ok(_) => fs::remove_file(path),

@@ -46,6 +46,7 @@ pub mod cause;
 pub mod changes;
 pub mod claims;
 pub mod error;
+mod external_programs;
 pub mod library;
 pub mod origin;
 pub mod replay;

@@ -13,9 +13,9 @@ use seed::scenario::Scenario;
 use serde::Serialize;
 
 use crate::error::Error;
+use crate::external_programs::fingerprint;
 use crate::files::write_atomically;
 use crate::hash::{build_hash, scenario_digest, short_hash};
-use crate::sweep::commands::fingerprint;
 
 /// The first line of the file that accompanies a list of failed seeds.
 const FILE_HEADER: &str = "origin 1";

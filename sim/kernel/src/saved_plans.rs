@@ -42,11 +42,11 @@ use serde::{Serialize, Serializer};
 
 use crate::changes::{Changes, split_setting};
 use crate::error::{Error, worst};
+use crate::external_programs::fingerprint;
 use crate::files::write_atomically;
 use crate::origin::Origin;
 use crate::session::Session;
 use crate::shrink::Failure as Kind;
-use crate::sweep::commands::fingerprint;
 
 /// The directory of saved plans, relative to the project root.
 const PLANS_DIR: &str = "faults/plans";

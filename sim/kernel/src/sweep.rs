@@ -51,7 +51,6 @@
 // Public only for the other crates of this workspace.
 #[doc(hidden)]
 pub mod batch;
-pub(crate) mod commands;
 mod config;
 pub mod coverage;
 mod directory;

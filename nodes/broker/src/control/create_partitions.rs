@@ -106,7 +106,7 @@ impl Control {
         let partitions = u32::try_from(requested.count).unwrap_or(0);
         let explain = |code: i16| match ResponseError::try_from_code(code) {
             Some(ResponseError::InvalidPartitions) => format!(
-                "the partition count of `{name}` is {} and can only be increased, up to \
+                "`{name}` has {} partitions, and that count can only be increased, up to \
                  {MAX_TOPIC_PARTITIONS} per topic and {MAX_PARTITIONS} across all topics",
                 existing.partitions.len()
             ),

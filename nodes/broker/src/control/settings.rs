@@ -206,7 +206,7 @@ pub(crate) fn parse_change(
             }
             ConfigOp::Reset => Ok(Some((spec.key, false, 0))),
             ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
-                Err(format!("{name} is a number, not a list"))
+                Err(format!("{name} is a number, so there is no list to change"))
             }
         };
     }
@@ -218,9 +218,9 @@ pub(crate) fn parse_change(
         ConfigOp::Set(text) if text.trim() == value => Ok(None),
         ConfigOp::Append(text) if fixed.is_list && text.trim() == value => Ok(None),
         ConfigOp::Append(_) | ConfigOp::Subtract(_) if !fixed.is_list => {
-            Err(format!("{name} is not a list"))
+            Err(format!("{name} has a single value, so there is no list to change"))
         }
-        _ => Err(format!("{name} is fixed at `{value}` for all topics")),
+        _ => Err(format!("{name} is `{value}` for all topics, and cannot be changed")),
     }
 }
 
@@ -232,7 +232,7 @@ impl SettingSpec {
         match (*min..=*max).contains(&value) {
             true => Ok(value),
             false if *max == i64::MAX => Err(format!("{name} must be at least {min}, got {value}")),
-            false => Err(format!("{name} must be between {min} and {max}, got {value}")),
+            false => Err(format!("{name} must be from {min} to {max}, got {value}")),
         }
     }
 
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(set("min.insync.replicas", " 2 "), Ok(Some((2, true, 2))));
         let invalid = [
             ("retention.ms", "-2", "must be at least -1, got -2"),
-            ("segment.bytes", "4095", "must be between 4096 and 1073741824, got 4095"),
+            ("segment.bytes", "4095", "must be from 4096 to 1073741824, got 4095"),
             ("max.message.bytes", "1MB", "must be an integer, got `1MB`"),
             ("retention.hours", "1", "unknown topic setting retention.hours"),
         ];
@@ -274,14 +274,22 @@ mod tests {
         }
         for value in ["compact", "compact,delete"] {
             let why = set("cleanup.policy", value).unwrap_err();
-            assert_eq!(why, "cleanup.policy is fixed at `delete` for all topics");
+            assert_eq!(why, "cleanup.policy is `delete` for all topics, and cannot be changed");
         }
         let config = Own::default();
         assert_eq!(parse_change("cleanup.policy", ConfigOp::Append("delete"), &config), Ok(None));
         assert!(parse_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err());
         for op in [ConfigOp::Append("1"), ConfigOp::Subtract("1")] {
-            assert!(parse_change("retention.ms", op, &config).unwrap_err().ends_with("not a list"));
-            assert!(parse_change("preallocate", op, &config).unwrap_err().ends_with("not a list"));
+            assert!(
+                parse_change("retention.ms", op, &config)
+                    .unwrap_err()
+                    .ends_with("no list to change")
+            );
+            assert!(
+                parse_change("preallocate", op, &config)
+                    .unwrap_err()
+                    .ends_with("no list to change")
+            );
         }
     }
 

@@ -364,7 +364,7 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
                 "invalid topic name `{name}`: use 1 to {MAX_TOPIC_NAME_LEN} letters, digits, `.`, `_` or `-`"
             )
         }
-        Some(ResponseError::TopicAlreadyExists) => format!("the topic `{name}` already exists"),
+        Some(ResponseError::TopicAlreadyExists) => format!("there is a topic `{name}` already"),
         Some(ResponseError::InvalidPartitions) => format!(
             "a topic must have 1 to {MAX_TOPIC_PARTITIONS} partitions, with at most {MAX_PARTITIONS} \
              across all topics"
@@ -382,9 +382,9 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
              replication factor"
                 .into()
         }
-        Some(ResponseError::LeaderNotAvailable) => "no live broker can lead the new topic".into(),
+        Some(ResponseError::LeaderNotAvailable) => "no broker is there that could lead it".into(),
         Some(ResponseError::RequestTimedOut) => {
-            "no response from the controller in time; the topic may yet be created".into()
+            "no controller answered in time; the topic may be created all the same".into()
         }
         Some(error) => error.to_string(),
         None => String::new(),

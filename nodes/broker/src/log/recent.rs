@@ -24,7 +24,7 @@ pub(super) trait Evictable: Send + Sync {
 }
 
 #[derive(Default)]
-struct State {
+struct BudgetState {
     last_id: u64,
     held: u64,
     holders: BTreeMap<u64, (u64, Weak<dyn Evictable>)>,
@@ -36,7 +36,7 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct CacheBudget {
     max_bytes: u64,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<BudgetState>>,
 }
 
 /// One log's usage of the cache budget. It is released on drop.

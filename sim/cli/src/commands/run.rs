@@ -161,7 +161,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
 }
 
 /// Runs a seed and returns its report, as `run` prints it but with only the metrics that the scenario names.
-pub fn report(
+pub fn run_and_render(
     session: &Session,
     name_or_path: &str,
     changes: &Changes,

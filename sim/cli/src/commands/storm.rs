@@ -193,7 +193,7 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
         return Ok(code);
     }
     if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_timeline()) {
-        out(&super::run::report(session, &result.spec.scenario, &changes, failed.seed)?);
+        out(&super::run::run_and_render(session, &result.spec.scenario, &changes, failed.seed)?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.program();

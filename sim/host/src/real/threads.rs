@@ -36,7 +36,7 @@ struct TaskEntry {
 
 type Tasks = Arc<Mutex<HashMap<TaskId, TaskEntry>>>;
 
-pub(super) struct Threads {
+pub(super) struct ExecutorThreads {
     host: String,
     /// `None` once the machine has shut down.
     workers: Mutex<Option<Vec<Worker>>>,
@@ -62,9 +62,9 @@ impl Drop for TaskGuard {
     }
 }
 
-impl Threads {
-    pub(super) fn new(host: String, stop: watch::Sender<bool>) -> Threads {
-        Threads {
+impl ExecutorThreads {
+    pub(super) fn new(host: String, stop: watch::Sender<bool>) -> ExecutorThreads {
+        ExecutorThreads {
             host,
             workers: Mutex::new(Some(Vec::new())),
             thread_ids: Mutex::default(),

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::commands::fingerprint;
 use super::spec::LoadedSpec;
 use crate::error::Error;
+use crate::external_programs::fingerprint;
 use crate::hash::{build_hash, scenario_digest, short_hash};
 use crate::origin::{Origin, build_id};
 use crate::seeds::Seeds;

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use host::text::quoted;
 use seed::scenario::Scenario;
 
-use super::commands::has_programs;
 use super::config::{Directory, Resume, SweepConfig};
 use super::directory::{self, OpenedDirectory};
 use super::envelope::Envelope;
@@ -20,6 +19,7 @@ use super::runner::Runner;
 use super::spec::LoadedSpec;
 use super::state::{Event, State};
 use crate::error::Error;
+use crate::external_programs::has_programs;
 use crate::hash::short_hash;
 use crate::origin::Origin;
 use crate::parallel::{Stop, locked};

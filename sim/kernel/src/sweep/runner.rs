@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use host::unit::Size;
 use seed::outcome::Verdict;
 
-use super::commands::has_programs;
 use super::rerun;
 use super::schedule::{CHUNK, Schedule, Task};
 use super::spec::LoadedSpec;
 use super::worker::{self, Request};
 use crate::error::Error;
+use crate::external_programs::has_programs;
 use crate::parallel::{Stop, locked};
 use crate::result::SeedResult;
 use crate::seeds::Seeds;

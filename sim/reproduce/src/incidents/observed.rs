@@ -62,7 +62,7 @@ impl Observed {
                     let metric = self.metrics.iter().find(|metric| metric.name == name);
                     let holds = metric.map(|metric| Symptom::holds(compare, value, metric));
                     holds.transpose().map_err(|_| {
-                        format!("{name}: wrong or missing unit; use one like that of `{value}`")
+                        format!("{name}: wrong or missing unit; expected a value such as `{value}`")
                     })?
                 }
                 None => self

@@ -118,7 +118,7 @@ impl Figure {
     fn number(self) -> Result<f64, String> {
         match self.dimension {
             Dimension::Number => Ok(self.value()),
-            _ => Err("the figure is not a plain number".into()),
+            _ => Err("expected a number without a unit, but the figure is a time or a size".into()),
         }
     }
 

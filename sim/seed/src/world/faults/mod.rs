@@ -192,7 +192,7 @@ impl Faults {
 
     /// The recorded disk events, as (start time of trigger delays, host, event name).
     pub fn recorded_disk_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
-        self.disk_triggers.recorded()
+        self.disk_triggers.recorded_events()
     }
 
     /// Returns the plan entries that a disk event triggers, with their delays.

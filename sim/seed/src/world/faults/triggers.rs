@@ -96,7 +96,7 @@ impl DiskTriggers {
     }
 
     /// The recorded events, as (start time of trigger delays, host, event name).
-    pub fn recorded(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
+    pub fn recorded_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
         self.recorded.iter().flatten().map(|(at, host, event)| (*at, *host, event.name()))
     }
 
