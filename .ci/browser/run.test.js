@@ -34,7 +34,7 @@ visit("keyboard shortcuts trace the violating votes to their causes", failing, a
   // Which hosts take part depends on the seed.
   const violation = /(n\d) voted for (n\d) and, after its power loss, for (n\d) \(term (\d+)\)/;
   const [, voter, before, after, term] = violation.exec(await page.textContent("header"));
-  const [first, second] = [before, after].map((candidate) => `${voter} votes ${candidate}, term ${term}`);
+  const [first, second] = [before, after].map((candidate) => `${voter} votes for ${candidate}, term ${term}`);
   const answer = `${voter} vote to ${before}`;
   assert.equal(await chosen(page), second);
   assert.ok((await page.textContent("#details")).includes(after === voter ? `caused bya timer on ${voter}` : `${after} vote to ${voter}`));
@@ -47,7 +47,7 @@ visit("keyboard shortcuts trace the violating votes to their causes", failing, a
   assert.equal(await chosen(page), first);
   await press(page, "c");
   assert.equal(await chosen(page), `${before} vote to ${voter}`);
-  assert.match(await page.textContent("#details"), new RegExp(`led to.*votes ${before}.*vote to ${before}.*fsync .*interrupted`));
+  assert.match(await page.textContent("#details"), new RegExp(`led to.*votes for ${before}.*vote to ${before}.*fsync .*interrupted`));
   await press(page, "f");
   await page.screenshot({ path: scratch("run-cause.png") });
   await press(page, "e");

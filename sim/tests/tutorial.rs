@@ -55,3 +55,27 @@ fn bug_is_found_shrunk_fixed_and_guarded() {
     assert!(code == Some(0) && text.contains("    passes  acked_durable"), "{text}");
     fs::remove_dir_all(dir).unwrap();
 }
+
+/// A fix in an imported module leaves the hashes in the saved plan unchanged.
+#[test]
+fn fix_in_an_imported_module_is_not_taken_for_nondeterminism() {
+    if !Path::new("/usr/bin/python3").exists() {
+        return program::skip("the tutorial needs /usr/bin/python3");
+    }
+    let page = fs::read_to_string(root().join("sim/docs/tutorial.md")).unwrap();
+    let [service, fix] = blocks(&page, "python")[..] else { panic!("expected two Python blocks") };
+    let dir = std::env::temp_dir().join(format!("wavetank-module-{}", std::process::id()));
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("kv.py"), "#!/usr/bin/python3\nimport service\n").unwrap();
+    fs::write(dir.join("service.py"), service).unwrap();
+    shell(&dir, blocks(&page, "sh")[0]);
+    let shrink = "wavetank shrink kv.toml --seed \"$(head -n 1 failed.txt)\" --runs 1 --keep";
+    let sweep = "wavetank sweep kv.toml --seeds \"$(head -n 1 failed.txt)..$(($(head -n 1 failed.txt) + 1))\"";
+    assert_eq!(shell(&dir, shrink).0, Some(0));
+
+    let rename = fix.lines().next().unwrap();
+    fs::write(dir.join("service.py"), service.replace(rename, fix.trim_end())).unwrap();
+    let (code, text) = shell(&dir, sweep);
+    assert!(code == Some(0) && text.contains("    passes  acked_durable"), "{text}");
+    fs::remove_dir_all(dir).unwrap();
+}

@@ -87,7 +87,8 @@ impl Origin {
             (false, false) => {
                 return format!(
                     "warning: {failure} did not recur, though the build and the scenario are the same\n  \
-                     Check options such as --plant, and check determinism with `verify`.\n"
+                     Check options such as --plant, and check determinism with `verify`. Changes to \
+                     libraries or modules that a program loads are not detected.\n"
                 );
             }
         };

@@ -11,7 +11,8 @@
 //! the nodes and simulator, the lock file, and the scenario's values.
 //!
 //! - If the envelope still matches, a plan that does not fail indicates nondeterminism. Its status
-//!   is `escaped` or `passes`, and the sweep exits with 4.
+//!   is `escaped` or `passes`, and the sweep exits with 4. A plan for external programs may pass,
+//!   because the fix can be in a library or module, which the envelope does not cover.
 //! - If it does not match, the same fault times may narrowly miss the bug, so the plan is also
 //!   tried under other interleavings. A real failure `passes` only if it reproduces under none of
 //!   them. Such plans share a budget of extra runs, so that many of them do not delay a sweep.
@@ -42,7 +43,7 @@ use serde::{Serialize, Serializer};
 
 use crate::changes::{Changes, split_setting};
 use crate::error::{Error, worst};
-use crate::external_programs::fingerprint;
+use crate::external_programs::{fingerprint, has_programs};
 use crate::files::write_atomically;
 use crate::origin::Origin;
 use crate::session::Session;
@@ -321,6 +322,8 @@ fn replay_plan(
     };
     let code = match status {
         Status::Fails | Status::FailsOtherwise => outcome.exit_code(),
+        // The envelope does not cover the libraries and modules that a program loads.
+        Status::Passes if has_programs(&trial.scenario) => exit::OK,
         Status::Passes | Status::Escaped if stale.is_empty() => exit::NONDETERMINISM,
         _ => exit::OK,
     };

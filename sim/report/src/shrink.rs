@@ -42,6 +42,8 @@ pub fn last_step(result: &ShrinkResult, elapsed: Duration) -> String {
 }
 
 fn row(step: &str, size: Size, runs: u64, elapsed: Duration) -> String {
+    // The name of the step is also a value in JSON.
+    let step = if step == "calm weather" { "no latency jitter" } else { step };
     let Size { faults, ops, .. } = size;
     let time = seconds(size.virtual_ns);
     let runs = grouped(runs);
@@ -59,7 +61,9 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     let plan = &result.best.case.plan;
     let mut text = String::from("\n");
     if result.cut_short {
-        text.push_str("  the time budget ran out; a larger --budget may find a smaller plan\n\n");
+        text.push_str(
+            "  the search reached its limit; raise --budget or --runs to search further\n\n",
+        );
     }
     let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     let (faults, ops) = result.best.size();
@@ -81,7 +85,7 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     }
     let clients: Vec<String> = clients
         .iter()
-        .map(|(client, ops)| format!("client c{}: operation {}", client + 1, ops.join(", ")))
+        .map(|(client, ops)| format!("client c{}: operation IDs {}", client + 1, ops.join(", ")))
         .collect();
     text.push_str(&wrapped(&clients.join("; "), 4, 100));
     text.push_str(&format!("\n  rerun      {command}\n"));
