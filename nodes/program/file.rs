@@ -369,7 +369,7 @@ mod tests {
         assert!(changed("id = 2", "id = 1").contains("duplicate member id 1"));
         assert!(changed("id = 2", "id = 7").contains("member 2 is missing"));
         assert!(changed("[[member]]\nid = 1", "[[membre]]\nid = 1").contains("`member`"));
-        assert!(error_for(&"x".repeat(host::doc::FILE_MAX + 1)).contains("a file may have"));
+        assert!(error_for(&"x".repeat(host::doc::FILE_MAX + 1)).contains("the limit is"));
     }
 
     #[test]

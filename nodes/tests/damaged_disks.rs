@@ -118,7 +118,7 @@ fn data_directory_rejects_another_node_type_or_member_list() {
         assert!(stderr.contains(why) && stderr.contains(&data), "{stderr}");
     };
     assert_rejected("broker", "this directory belongs to a store, but this node is a broker");
-    assert_rejected("store", "made by n1 with another list of members");
+    assert_rejected("store", "created by n1 with a different list of members");
     drop(taken);
     (1..=3).for_each(|id| cluster.boot(id));
     cluster.wait_for_convergence();
